@@ -13,6 +13,7 @@ type Clock struct {
 	at       time.Duration // of the world
 	local    time.Duration // at that time
 	nextLeap time.Duration // until then it does not leap again
+	strayed  bool
 }
 
 // Bound limits the faults of a clock that others rely on. The clock drifts by at most Rate, leaps by at most Leap
@@ -55,11 +56,15 @@ func (c *Clock) Leap(d time.Duration) {
 	c.local += d
 }
 
+// HasStrayed reports whether the clock has had a fault without a bound.
+func (c *Clock) HasStrayed() bool { return c.strayed }
+
 // Faults, each at a level from 0 to 1.
 
 func (c *Clock) drift(level float64) {
 	if c.Bound == (Bound{}) {
 		c.SetRate(0.5 + 1.5*level)
+		c.strayed = true
 	} else {
 		c.SetRate(1 + c.Bound.Rate*(2*level-1))
 	}
@@ -72,13 +77,14 @@ func (c *Clock) leap(level float64) {
 	}
 	if c.world.now >= c.nextLeap {
 		c.Leap(time.Duration(level * float64(most)))
-		c.nextLeap = c.world.now + c.Bound.Rest
+		c.nextLeap, c.strayed = c.world.now+c.Bound.Rest, c.strayed || c.Bound == Bound{}
 	}
 }
 
 func (c *Clock) pause(held bool) {
 	if c.Bound == (Bound{}) {
 		c.Hold(held)
+		c.strayed = true
 	}
 }
 

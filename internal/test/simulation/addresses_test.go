@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	proto "github.com/raft/raft/internal/proto"
 )
@@ -79,13 +80,17 @@ func (n *node) move() {
 
 func (n *node) nextAddress() string { return fmt.Sprintf("%s.example:%d", n.id, 2+n.moves) }
 
-// restartWithAddresses restarts the members with current Peers, if any has moved. An operator must do so when no
-// member is left that both sides can reach.
-func (s *simulation) restartWithAddresses() bool {
-	if !slices.ContainsFunc(s.nodes, func(n *node) bool { return n.moves > 0 }) {
-		return false
-	}
-	s.world.Count("clusters that were started again with new addresses")
+// hasUnknownAddress reports whether a node that may belong has moved, and another such node does not know where.
+func (s *simulation) hasUnknownAddress() bool {
+	return slices.ContainsFunc(s.nodes, func(moved *node) bool {
+		return moved.moves > 0 && s.mayBelong(moved) && slices.ContainsFunc(s.nodes, func(n *node) bool {
+			return n != moved && n.replica != nil && !n.keptAway && n.find(moved.id) != moved
+		})
+	})
+}
+
+// restartWithAddresses restarts the members with current Peers. An operator must do so when no member is left that both sides can reach.
+func (s *simulation) restartWithAddresses() {
 	s.hasNewAddresses = true
 	for _, n := range s.nodes {
 		if n.replica != nil && !n.keptAway {
@@ -93,7 +98,13 @@ func (s *simulation) restartWithAddresses() bool {
 			n.start()
 		}
 	}
-	return true
+}
+
+// keepCorrectingAddresses calls correctAddresses for a while.
+func (s *simulation) keepCorrectingAddresses() {
+	for after := time.Duration(0); after < recoveryTime; after += electionTimeout {
+		s.world.After(after, s.correctAddresses)
+	}
 }
 
 // correctAddresses has an operator give the leader the addresses of moved members, which may be unable to reach

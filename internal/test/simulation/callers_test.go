@@ -221,6 +221,10 @@ func endCallers(clusters ...*simulation) {
 			for _, c := range n.callers {
 				c.unwind()
 			}
+			if n.stepped != nil {
+				n.machine.hasEnded = true
+				n.stepped.abandon()
+			}
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -23,10 +24,10 @@ func (w *ward) checkCatchUp() error {
 	g := pick(w.random, w.groups...)
 	away := pick(w.random, slices.DeleteFunc(g.membersOnRecord(), func(n *node) bool { return n.isWitness })...)
 	isOther := func(n *node) bool { return n != away }
-	if away.driver == nil || g.settings.volumeBytes > 0 || g.settings.snapshots == 0 || g.settings.removeDeadAfter > 0 || !g.isQuorum(g.members.committed, isOther) {
+	if away.driver == nil || g.settings.snapshots == 0 || g.settings.removeDeadAfter > 0 || !g.isQuorum(g.members.committed, isOther) {
 		return nil
 	}
-	if witness := g.witnessOf(g.members.committed); witness != nil && g.needsWitness(isOther) && (g.settings.mayFillWitness() || witness.mayLackSpace()) {
+	if g.needsWitness(isOther) && (g.settings.mayFillWitness() || g.settings.volumeBytes > 0 || away.host != nil) {
 		return nil // a full witness would end the load
 	}
 	isOver := false
@@ -35,18 +36,26 @@ func (w *ward) checkCatchUp() error {
 		w.load(&patient{simulation: other}, func() bool { return isOver })
 	}
 	g.ballast, away.arrived = largeStateBytes, nil
+	if g.settings.volumeBytes > 0 {
+		g.ballast = min(largeStateBytes, int(g.settings.volumeBytes/32))
+	}
 	last := away.driver.Last()
 	w.world.Log(sim.Line{Kind: "stays away for a large snapshot", Node: away.number, Peer: -1})
 	w.eachOn(away.number, (*node).kill)
 	if err := w.leaveBehind(g, away, last); err != nil || away.driver != nil { // the end of an earlier fault may have started it
-		return err
+		return cmp.Or(err, errExcused)
 	}
 	w.slowLinksTo(g, away)
 	if away.host != nil {
 		away.host.start()
 	}
 	away.start()
-	return w.awaitCatchUp(g, away)
+	if err := w.awaitCatchUp(g, away); err != nil {
+		return err
+	}
+	isOver = true
+	w.cure()
+	return w.awaitReadiness()
 }
 
 // leaveBehind has the other members take snapshots until their logs start after an entry.
@@ -108,7 +117,7 @@ func (w *ward) awaitCatchUp(g *simulation, n *node) error {
 		return nil
 	case !hasCaughtUp:
 		return fmt.Errorf("a catch-up ends while the load goes on: %s has got the snapshots %v: %s", n.id, n.arrived, g)
-	case len(needed) > 1 && leader.driver != nil && leader.driver.Term() == n.arrivedIn: // only the sender holds the log
+	case len(n.arrived) > 1 && !n.excusesSecondSnapshot(leader, len(needed) == 1):
 		return fmt.Errorf("a catch-up ends after one snapshot: %s has got %v: %s", n.id, n.arrived, g)
 	}
 	w.world.Count("catch-ups under load")

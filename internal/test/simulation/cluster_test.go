@@ -43,9 +43,11 @@ type simulation struct {
 
 	hosts *hostRun // nil unless this is the frame of a run of hosts
 
-	hasNewAddresses bool // see [simulation.restartWithAddresses]
-	ballast         int  // bytes that each snapshot has beyond the state
-	floodDone       int  // how many commands of floods are done
+	hasNewAddresses bool          // see [simulation.restartWithAddresses]
+	restoreErr      error         // of the last restore
+	undoneAt        time.Duration // when [node.undoFlip] has last mended a file
+	ballast         int           // bytes that each snapshot has beyond the state
+	floodDone       int           // how many commands of floods are done
 
 	jobRecords jobRecords
 	witnesses  witnessRecords

@@ -37,7 +37,10 @@ func (s *simulation) mayLose(n *node, joins bool) bool {
 		return !s.isQuorum(one, func(other *node) bool { return other != n && !other.isUnsound() && !other.isBlankIn(one) })
 	})
 	maySwap := s.settings.removeDeadAfter > 0 && len(s.possibleConfigurations()) > len(s.inForce()) // which may remove any voter
-	return !s.faultsOver && n.inUse && !n.retired && !n.lost && s.mayBelong(n) && !isVital && !maySwap && !s.changing() && s.mayForget(n, joins)
+	if s.faultsOver || !n.inUse || n.retired || n.lost || !s.mayBelong(n) {
+		return false
+	}
+	return !s.excuse(lostMajority, isVital || maySwap || s.changing()) && !s.excuse(forgottenVote, !s.mayForget(n, joins))
 }
 
 // mayForget reports whether a machine may lose its disk. It may if the log names that disk, or if it has promised

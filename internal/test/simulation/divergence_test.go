@@ -164,6 +164,7 @@ func (s *simulation) watchDeadEnds() {
 
 func (n *node) acceptState() {
 	n.world.Count("wrong states that an operator accepted")
+	n.excuse(divergedState, true)
 	n.recoverAlone()
 }
 
@@ -329,15 +330,14 @@ func (s *simulation) awaitNaming(stop func() bool) error {
 	if !s.divergence.hasBegun || !isOwed() || slices.ContainsFunc(s.nodes, isUncompared) {
 		return nil
 	}
-	for began := s.world.Now(); !stop() && (s.leader() == nil || isWrong(s.leader()) || slices.ContainsFunc(s.healthyDataMembers(), not(namesAll))); {
-		if !isOwed() {
-			return nil // a restart, a snapshot or a change that was under way has ended it
-		}
-		if s.world.Now() > began+20*electionTimeout {
-			return fmt.Errorf("liveness: a member with a wrong state leads, or not all members name it: %s", s)
-		}
-		s.correctAddresses()
-		s.world.RunUntil(s.world.Now()+heartbeatInterval, stop)
+	isNamed := func() bool {
+		return !isOwed() || s.leader() != nil && !isWrong(s.leader()) && !slices.ContainsFunc(s.healthyDataMembers(), not(namesAll))
+	}
+	if !s.await(recoveryTime, stop, isNamed, s.graceOfAddresses) {
+		return fmt.Errorf("liveness: a member with a wrong state leads, or not all members name it: %s", s)
+	}
+	if !isOwed() {
+		return nil // a restart, a snapshot or a change that was under way has ended it
 	}
 	s.world.Count("diverged members that all had to name")
 	return s.leaveToDiverged(stop)
@@ -409,7 +409,7 @@ func (s *simulation) leaveToDiverged(stop func() bool) error {
 	if done == "" {
 		return nil
 	}
-	return s.awaitConvergence(done, slices.ContainsFunc(s.nodes, func(n *node) bool { return n.keptAway }), stop)
+	return s.awaitConvergence(done, stop)
 }
 
 // leaveOnlyVote has an operator insist that a member with a wrong state is the only voter. It must give no vote to a learner that needs
@@ -447,5 +447,5 @@ func (s *simulation) leaveOnlyVote(wrong *node, behind []*node, stop func() bool
 	if err != nil {
 		return err
 	}
-	return s.awaitConvergence(fresh, slices.ContainsFunc(s.nodes, func(n *node) bool { return n.keptAway }), stop)
+	return s.awaitConvergence(fresh, stop)
 }

@@ -82,7 +82,19 @@ func (e env) Run(j replica.Job) {
 		most, j.Do = 20*time.Millisecond, n.countingSnapshots(j.Do)
 	}
 	n.jobs = append(n.jobs, &j)
-	n.later(n.upTo(most), func() { n.runJob(&j) })
+	n.runJobLater(n.upTo(most), &j)
+}
+
+// runJobLater runs a job once the disk does not hang.
+func (n *node) runJobLater(after time.Duration, j *replica.Job) {
+	n.later(after, func() {
+		if n.hung || n.host != nil && n.host.hung {
+			n.world.Count("jobs that hung")
+			n.runJobLater(heartbeatInterval, j)
+		} else {
+			n.runJob(j)
+		}
+	})
 }
 
 func (e env) Log(note core.LogLine, _ error) {

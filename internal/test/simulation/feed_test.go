@@ -209,7 +209,7 @@ func (n *node) checkCommands(from proto.Index, piece replica.Piece) {
 // checkGap requires a reason for ErrCompacted. The entry is gone, or this process has not applied it, and it was not retained.
 func (n *node) checkGap(from proto.Index, err error) {
 	n.checkRetention()
-	if n.promised() > 0 && n.mayLackSpace() && n.driver.Status(n.clock.Now()).RetentionLost { // there was no room to record the repeats
+	if n.promised() > 0 && n.driver.Status(n.clock.Now()).RetentionLost && n.excusesLostRetention() { // there was no room to record the repeats
 		n.retainedFrom = 0
 	}
 	switch promised := n.promised(); {

@@ -64,7 +64,7 @@ func (n *node) checkFounding() {
 	}
 	isAloneAgain := n.settings.nodes == 1 && n.host == nil && n.emptied && n.hasBegun() && n.calledIn != n.epoch
 	if n.members.heardFromCluster != nil || isAloneAgain || n.committed() > core.BootstrapIndex && len(n.members.recovered) > 0 { // it could not know
-		n.members.foundedTwice = true
+		n.members.foundedTwice = n.excuse(secondCluster, true)
 	}
 	own := n.driver.Configuration().Founding
 	if first := n.driver.Configuration(); own != 0 && first.Index == core.BootstrapIndex {
@@ -116,7 +116,7 @@ func (s *simulation) emptyMisledFounders() {
 		return
 	}
 	for _, n := range s.nodes[:s.settings.nodes] {
-		if n.isMisled() {
+		if n.excuse(twinCluster, n.isMisled()) {
 			n.eraseDisk()
 			n.joins = false
 			n.start()

@@ -3,6 +3,7 @@ package simulation
 import (
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"strings"
 	"time"
@@ -70,6 +71,7 @@ func (n *node) fillDisk(free int64) {
 
 // exhaustDisk is fillDisk, or has that effect through a quota or by taking the inodes.
 func (n *node) exhaustDisk(free int64) {
+	n.sharersOfDisk(func(other *node) { other.shortUntil = math.MaxInt64 })
 	switch bytes, inodes := n.disk.Used(); n.world.Events() % 4 {
 	case 0:
 		n.disk.SetQuota(bytes + free)
@@ -96,6 +98,17 @@ func (n *node) freeDisk() {
 	n.disk.SetCapacity(capacity)
 	n.disk.SetQuota(0)
 	n.disk.SetInodes(0)
+	n.sharersOfDisk(func(other *node) { other.shortUntil = min(other.shortUntil, n.world.Now()+recoveryTime) })
+}
+
+// sharersOfDisk calls do with the node, and with the other replicas of its host.
+func (n *node) sharersOfDisk(do func(*node)) {
+	do(n)
+	if n.host != nil {
+		for _, other := range n.host.replicas {
+			do(other)
+		}
+	}
 }
 
 // prepareVolume frees a disk that is to get a new log, which needs room. Any other may be full at a start.
@@ -114,16 +127,34 @@ func (n *node) countRefusal(err error, kind string) {
 		return
 	}
 	n.world.Count(kind)
-	isOfWitness := strings.Contains(err.Error(), "the witness")
-	if isOfWitness {
+	if strings.Contains(err.Error(), "the witness") {
 		n.world.Count("commands refused by a full witness")
 	}
-	if !n.mayLackSpace() && !(isOfWitness && n.settings.mayFillWitness()) {
+	if !n.excusesFullDisk(err) {
 		n.judge.Failf("only full disks refuse calls", "%s: %v", n.id, err)
 	}
 }
 
-// mayLackSpace reports whether the run has small volumes, or hosts with a small LogBytes.
-func (n *node) mayLackSpace() bool {
-	return n.settings.volumeBytes > 0 || n.host != nil && n.host.sizes.logBytes < amplyBytes
+// noteShortage records when more than half of the node's volume is used, or a third of its host's LogBytes is used or wanted.
+func (n *node) noteShortage() {
+	isShort := false
+	if n.settings.volumeBytes > 0 {
+		used, _ := n.disk.Used()
+		isShort = 2*(n.disk.Space("data").Total-used) < n.settings.volumeBytes
+	}
+	if n.host != nil && !isShort {
+		_, live := n.host.shared.Log().LiveBytes(0)
+		isShort = 3*(live+int64(n.replica.Probe().PendingBytes())) > int64(n.host.sizes.logBytes)
+	}
+	if isShort {
+		n.shortUntil = max(n.shortUntil, n.world.Now()+recoveryTime)
+	}
+}
+
+// wasShortOfSpace reports whether that was so lately.
+func (n *node) wasShortOfSpace() bool {
+	if n.driver != nil {
+		n.noteShortage()
+	}
+	return n.world.Now() < n.shortUntil
 }

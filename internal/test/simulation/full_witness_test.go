@@ -1,13 +1,11 @@
 package simulation
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
-	"testing"
-
-	"github.com/stretchr/testify/require"
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/sim"
@@ -37,7 +35,7 @@ func (s *simulation) waitsForData(follows func(*node) bool) bool {
 // relieveWitness does what the error of a full witness advises, if data voters are away for good.
 func (s *simulation) relieveWitness() {
 	follows := func(n *node) bool { return !n.keptAway && !n.lost }
-	if leader := s.leader(); leader != nil && s.waitsForData(follows) {
+	if leader := s.leader(); leader != nil && s.excuse(fullWitness, s.waitsForData(follows)) {
 		operator{s, leader, s.random}.demoteAbsent(follows)
 	}
 }
@@ -113,7 +111,7 @@ func (w *ward) checkFullWitness(g *simulation) error {
 		return err
 	}
 	w.cure()
-	return errors.Join(w.awaitReadiness(), g.awaitWitnessRoom(w.stop))
+	return cmp.Or(w.awaitReadiness(), g.awaitWitnessRoom(w.stop))
 }
 
 // fillWitness proposes commands until one is refused, or a large witness has taken many.
@@ -169,21 +167,4 @@ func (n *node) keptBytes() (bytes int) {
 // groupsWithWitness returns the groups in which a witness is a member.
 func (w *ward) groupsWithWitness() []*simulation {
 	return slices.DeleteFunc(slices.Clone(w.groups), func(g *simulation) bool { return g.members.committed.Witness() == "" })
-}
-
-// TestFullWitness fills a witness after a run without other faults, so that even a short test has that.
-func TestFullWitness(t *testing.T) {
-	t.Parallel()
-	for _, kind := range []*workload{plainNodes, wholeHosts} {
-		for seed, isFilled := uint64(1), false; !isFilled; seed++ {
-			require.Less(t, seed, uint64(200), "no run of %s has filled a witness", kind.test)
-			s := kind.newRun(seed, sim.Plan{})
-			if !s.hasWitness() {
-				continue
-			}
-			s.wardCheck = func(w *ward) error { return w.checkFullWitness(w.groups[0]) }
-			require.NoError(t, s.runGuarded(), "seed %d of %s", seed, kind.test)
-			isFilled = s.world.Counts()["witnesses that were filled"] > 0
-		}
-	}
 }

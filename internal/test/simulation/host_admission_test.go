@@ -59,23 +59,6 @@ func (n *node) refusesToBeginAnew(cause error) bool {
 	return refuses
 }
 
-// keepsUnprovenState reports whether a replica ends because nothing proves that its group has its state, and counts that. Either a
-// recovery or a restore may have left some of it behind. Or the group has removed the host, which has also lost its directory: no
-// library can tell that from a group that has begun anew.
-func (n *node) keepsUnprovenState(cause error) bool {
-	switch {
-	case n.kept == nil || !errors.Is(cause, proto.ErrOtherDisk) || !strings.Contains(cause.Error(), proto.KeepState):
-		return false
-	case slices.ContainsFunc(n.members.recovered, func(end proto.Index) bool { return n.kept.Index < end }):
-		n.world.Count("states kept beside a group that was recovered")
-	case n.wasForgotten && !n.hasTombstone:
-		n.world.Count("states kept by a host that its group had removed")
-	default:
-		return false
-	}
-	return true
-}
-
 // noteFormerDisk records that the present incarnation leaves the host, while its state stays.
 func (n *node) noteFormerDisk() {
 	if n.kept != nil && n.kept.Index == farTrialIndex { // it passes for a newer state now, so an operator has to delete it

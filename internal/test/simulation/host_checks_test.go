@@ -51,26 +51,30 @@ func (n *node) checkSharing() {
 	}
 }
 
-// checkBudgets checks MemoryBytes and LogBytes. Each group may exceed them by a batch, or by a forwarded call, and its log by its pin.
+// checkBudgets checks MemoryBytes and LogBytes. Each group may exceed the first by a batch or a forwarded call, and the second by its pin.
 func (m *hostMachine) checkBudgets() {
 	b, groups, memory := m.shared.Budgets, int64(len(m.groups)), int64(m.sizes.memoryBytes)
 	_, live := m.shared.Log().LiveBytes(0)
-	batch := int64(max(batchBytes, m.largestBatch))
-	var excess int64
+	batch, proposed := int64(max(batchBytes, m.largestBatch)), int64(0)
+	for _, g := range m.groups {
+		batch = max(batch, int64(g.settings.largestProposal()))
+		proposed += int64(max(batchBytes, g.settings.largestProposal()) + callBytes)
+	}
 	for _, n := range m.replicas {
-		excess += n.excessBytes
 		if n.driver != nil {
-			excess += min(n.driver.Pinned(), 2*int64(n.ballast+4*batchBytes)) // twice a snapshot and the slack of its hold
+			live -= min(n.driver.Pinned(), 2*int64(n.ballast+4*batchBytes)) // twice a snapshot and the slack of its hold
 		}
+	}
+	if excess := live - int64(m.sizes.logBytes); excess > 0 && !m.excusesLongLog(excess) {
+		m.judge.Failf("shared budgets", "%s holds %d bytes of entries in its log beyond LogBytes: %s", m.id, excess, m.describe())
 	}
 	for _, use := range [...]struct {
 		what        string
 		bytes, most int64
 	}{
-		{"proposals", b.Proposals.Used(), memory/4 + groups*(batchBytes+callBytes)},
+		{"proposals", b.Proposals.Used(), memory/4 + proposed},
 		{"received entries", b.Received.Used(), memory/4 + groups*batch},
 		{"cached entries", b.Caches.Used(), memory/2 + groups*batch},
-		{"entries in its log", live, int64(m.sizes.logBytes) + groups*2*batchBytes + excess},
 	} {
 		if use.bytes > use.most || use.bytes < 0 {
 			m.judge.Failf("shared budgets", "%s holds %d bytes of %s, and may hold %d: %s", m.id, use.bytes, use.what, use.most, m.describe())

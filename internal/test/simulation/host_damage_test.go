@@ -16,7 +16,7 @@ import (
 	"github.com/raft/raft/internal/store/wal"
 )
 
-// A host loses data only if each of its groups can spare it.
+// A host loses its disk only if each of its groups can spare it.
 
 // Wipe erases the disk of a host.
 func (h hostInjector) Wipe(i int, _ uint64) {
@@ -64,14 +64,21 @@ func segmentsIn(files map[string][]byte) []string {
 func (h hostInjector) Corrupt(i int, seed uint64) {
 	m, random := h.machines[i], rand.New(rand.NewPCG(seed, 3))
 	n := h.pickGroup(random).nodes[i]
-	if n.host == nil || !m.isUsable() || n.driver == nil || n.isUnsound() || n.ticket != nil || !n.hasBegun() || !n.mayLose(n, true) {
+	if n.host == nil || !m.isUsable() || n.driver == nil || n.isUnsound() || n.ticket != nil || !n.hasBegun() || h.faultsOver {
 		return
+	}
+	if !n.isSpare() {
+		if random.IntN(3) > 0 {
+			return
+		}
+		h.world.Count("replicas damaged that no group could spare")
 	}
 	files, bit := m.disk.Files(), byte(1)<<random.IntN(8)
 	if name := n.newestSnapshot(); name != "" && random.IntN(3) == 0 {
 		n.flip(name, files[name][:1+random.IntN(len(files[name]))], bit)
 		n.noteDamage("snapshots corrupted", random)
 	} else if n.flipEntry(files, bit, random) {
+		n.tryRecovery(m.copyDisk())
 		n.noteDamage("logs corrupted", random)
 	}
 }
@@ -181,16 +188,21 @@ func (m *hostMachine) startOnDamagedRecords(flip func(*vfs.Memory)) {
 	flip(image.disk)
 	s.FS, s.Repairs = image.disk.CrashClone(vfs.CrashKill, 0), false
 	m.requireRefusal(s, "damaged records", func(err error) bool { return errors.Is(err, proto.ErrCorrupt) })
-	s.Repairs = true
+	if s.Repairs = m.settings.repairs; !s.Repairs {
+		return
+	}
 	m.tryStartOnDamagedHeads(s)
 	trial, err := host.Open(s, trialEnv{hostEnv{m}})
-	if err != nil || slices.ContainsFunc(m.replicas, func(n *node) bool { return !n.isRememberedBy(trial) }) {
-		return // the judge cannot follow a host that forgets a replica or a deletion
+	if err != nil {
+		m.requireRefusal(s, "damaged records that no repair can replace", store.IsDamage)
+		return
 	}
+	pick(m.random, m.replicas...).tryRecovery(image.disk.CrashClone(vfs.CrashKill, 0))
 	m.wipe()
 	m.mount(image)
 	for i, n := range m.replicas {
-		n.isOutdated, n.formerDisks, n.kept, n.lastWriteUnknown = n.durable.Incarnation > 0, nil, image.replicas[i].kept, true
+		n.kept, n.lastWriteUnknown = image.replicas[i].kept, true
+		n.adoptRecords(trial)
 	}
 	m.hadBadRecords = true
 	m.note("hosts started on damaged records", "")
@@ -228,12 +240,17 @@ func (m *hostMachine) tryStartOnDamagedHeads(s host.Settings) {
 	m.world.Count("starts on damaged heads")
 }
 
-func (n *node) isRememberedBy(h *host.Host) bool {
-	var s proto.HardState
-	key := uint64(n.group)
-	_ = proto.UnmarshalHardState(&s, h.Log().Contents(key).State) // no state: no incarnation
-	return s.Incarnation == n.durable.Incarnation && (h.Tenant(n.group) != nil) == (s.Incarnation > 0) && n.saving == nil &&
-		(h.Log().Label(key) == nil) == (n.host.shared.Log().Label(key) == nil)
+// adoptRecords lets the judge know what a host has found in its damaged log. It may have forgotten a replica, or a deletion.
+func (n *node) adoptRecords(h *host.Host) {
+	var found proto.HardState
+	_ = proto.UnmarshalHardState(&found, h.Log().Contents(uint64(n.group)).State) // no state: no incarnation
+	n.isOutdated = h.Tenant(n.group) != nil
+	if found.Incarnation == n.durable.Incarnation && n.isOutdated == (found.Incarnation > 0) && n.hasTombstone == h.HasDeleted(n.group) {
+		n.formerDisks = nil
+		return
+	}
+	n.durable, n.last, n.hasTombstone = found, 0, h.HasDeleted(n.group)
+	n.world.Count("replicas or deletions that damaged records hid")
 }
 
 // tryBadStart starts a host on a copy of the disk, with another ID, with nodes among its groups, or without its log.

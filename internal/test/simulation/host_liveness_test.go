@@ -3,6 +3,7 @@ package simulation
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/finding"
@@ -23,7 +24,7 @@ func (r *hostRun) checkHostLiveness() error {
 		}
 	}
 	g := pick(r.random, r.groups...)
-	if err := g.awaitRestores(false, r.hasFailed); err != nil {
+	if err := g.awaitRestores(r.hasFailed); err != nil {
 		return err
 	}
 	if err := g.readAll(r.hasFailed); err != nil {
@@ -68,7 +69,7 @@ func (r *hostRun) checkHostLiveness() error {
 
 // checkEnding makes one of the checks after which no other can follow.
 func (r *hostRun) checkEnding() error {
-	switch ending := r.random.IntN(16); {
+	switch ending := r.random.IntN(22) - 6; {
 	case ending < 4 || r.wardCheck != nil:
 		return r.checkWard(r.groups, r.hasFailed)
 	case ending >= 14 || r.sizes.beginsAlone && ending < 10:
@@ -179,7 +180,7 @@ func (s *simulation) awaitHealth(stop func() bool) error {
 		err = s.awaitIntents(stop)
 	}
 	if err == nil {
-		err = s.awaitConvergence(fresh, false, stop)
+		err = s.awaitConvergence(fresh, stop)
 	}
 	if err == nil {
 		err = s.awaitWitnessRoom(stop)
@@ -203,14 +204,8 @@ func (s *simulation) awaitReturns(stop func() bool) error {
 		slot := leader.driver.Configuration().Slot(n.id)
 		return slot.IsMember() && (n.driver == nil || n.isOutdated || slot.Incarnation != n.durable.Incarnation)
 	}
-	for began := s.world.Now(); !stop() && slices.ContainsFunc(s.nodes, isMissing); {
-		if s.world.Now() > began+100*electionTimeout {
-			return fmt.Errorf("liveness: a member does not return: %s", s)
-		}
-		if s.world.Now() > began+10*electionTimeout {
-			s.correctAddresses()
-		}
-		s.world.RunUntil(s.world.Now()+heartbeatInterval, stop)
+	if !s.await(2*recoveryTime, stop, func() bool { return !slices.ContainsFunc(s.nodes, isMissing) }, s.graceOfAddresses, s.graceOfRepair) {
+		return fmt.Errorf("liveness: a member does not return: %s", s)
 	}
 	return nil
 }
@@ -226,12 +221,7 @@ func (r *hostRun) checkNeighbours(noisy *simulation) error {
 	for range 8 {
 		r.world.RunUntil(r.world.Now()+heartbeatInterval/2, r.hasFailed)
 		for _, g := range r.groups {
-			isDone := g == noisy || g.commitsSoon(r.hasFailed)
-			if !isDone && r.sizes.slots == 1 && slices.ContainsFunc(noisy.nodes, (*node).hangsInCapture) {
-				r.world.RunUntil(r.world.Now()+5*electionTimeout, r.hasFailed) // until that has lost the only slot
-				isDone = g.commitsSoon(r.hasFailed)
-			}
-			if !isDone {
+			if g != noisy && !g.commitsSoon(r.hasFailed, func() time.Duration { return r.graceOfCapture(noisy) }) {
 				return fmt.Errorf("liveness beside a noisy group: no command was done: %s; the noisy one is %s", g, noisy)
 			}
 		}
@@ -247,14 +237,13 @@ func (r *hostRun) checkNeighbours(noisy *simulation) error {
 func (n *node) hangsInCapture() bool { return n.isBlocked && n.task != nil && n.task.Capture != nil }
 
 // commitsSoon reports whether a command is done within a few election timeouts, which allow for a change of leader.
-func (s *simulation) commitsSoon(stop func() bool) bool {
+func (s *simulation) commitsSoon(stop func() bool, graces ...grace) bool {
 	isDone := false
-	for end := s.world.Now() + 6*electionTimeout; s.world.Now() < end && !isDone && !stop(); {
+	return s.await(6*electionTimeout, func() bool { return isDone || stop() }, func() bool {
 		if leader := s.leader(); leader != nil {
 			op := s.oracle.Begin(-1, leader.number, s.world.Now(), fmt.Sprintf("beside%d get k0", len(s.oracle.Operations)))
 			leader.propose(op, func() { isDone = isDone || op.Outcome == sim.Done })
 		}
-		s.world.RunUntil(s.world.Now()+heartbeatInterval, func() bool { return isDone || stop() })
-	}
-	return isDone
+		return false
+	}, graces...)
 }

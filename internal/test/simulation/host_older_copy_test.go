@@ -95,8 +95,7 @@ func (m *hostMachine) hasOutgrown(image directoryImage) (hasMore bool) {
 	return hasMore
 }
 
-// noteOlderCopy lets the host be heard again if a replica has stopped over the older copy. The others get a turn first,
-// and the writer its time to record the finding.
+// noteOlderCopy lets the host be heard again if a replica has stopped over the older copy. The others get a turn first.
 func (m *hostMachine) noteOlderCopy(cause error) {
 	started := m.olderCopy
 	if started == nil || started.noticedIn == m.process || !errors.Is(cause, proto.ErrOlderCopy) {
@@ -107,7 +106,7 @@ func (m *hostMachine) noteOlderCopy(cause error) {
 	await = func() {
 		switch isBusy := func(n *node) bool { return n.awake || n.frozen }; {
 		case m.olderCopy != started:
-		case !m.isUsable() || m.isWriting || m.count(isBusy) > 0:
+		case !m.isUsable() || m.count(isBusy) > 0:
 			m.later(time.Millisecond, await)
 		default:
 			m.endSilence()
@@ -125,6 +124,7 @@ func (m *hostMachine) noteOlderCopy(cause error) {
 
 // silence drops all that a host sends which has started from an older copy, and has no proof of that.
 func (m *hostMachine) silence() {
+	m.excuse(hiddenOlderCopy, true)
 	m.olderCopy.proof = nil
 	for _, other := range m.machines {
 		m.olderCopy.mends = append(m.olderCopy.mends, m.network.Cut(m.number, other.number))

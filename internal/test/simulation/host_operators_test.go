@@ -9,6 +9,7 @@ import (
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/store/vfs"
 )
 
@@ -24,7 +25,7 @@ func (r *hostRun) tend() {
 	for _, m := range r.machines {
 		for _, n := range m.replicas {
 			isEarly := n.simulation == r.groups[len(r.groups)-1] && r.world.Now() < r.sizes.lateGroupAt
-			if m.isUsable() && (r.faultsOver || !isEarly && r.random.IntN(8) > 0) {
+			if m.isUsable() && !n.keptAway && (r.faultsOver || !isEarly && r.random.IntN(8) > 0) {
 				n.tend()
 			}
 		}
@@ -54,13 +55,19 @@ func (n *node) tend() {
 			n.stop() // it waits to be added
 			n.create(n.usualPeers())
 		}
-	case errors.Is(cause, proto.ErrOtherDisk):
+	case errors.Is(cause, proto.ErrOtherDisk), store.IsDamage(cause) && !n.settings.repairs && n.mayBeReplaced():
 		n.delete()
 	case isFounder || n.mayBelong(n) && !n.isLeftOut():
 		n.create(n.usualPeers())
 	case n.random.IntN(2) == 0 && n.mayDelete():
 		n.delete()
 	}
+}
+
+// mayBeReplaced reports whether an operator may delete a damaged replica, because the others are a majority with all committed entries.
+func (n *node) mayBeReplaced() bool {
+	leader := n.simulation.leader()
+	return n.lost || leader != nil && leader.driver.Commit() >= n.committed() && n.isSpare()
 }
 
 // isNeeded reports whether the group keeps a place for the host, which is vacant or names another incarnation.
@@ -254,7 +261,13 @@ func (o operator) addReplica(then func()) bool {
 	if len(others) == 0 {
 		return false
 	}
-	m := o.member(pick(o.random, others...).id, proto.Voter)
+	n := pick(o.random, others...)
+	if n.host == nil && o.settings.cluster == "" {
+		n.eraseDisk()
+		n.inUse, n.retired = true, false
+		n.start()
+	}
+	m := o.member(n.id, proto.Voter)
 	p := procedure.NewLeaderCall(proto.ForwardAddVoter, proto.NewMemberCall(m), 0)
 	o.call(o.leader, p, []proto.MemberChange{{Kind: proto.ChangeAdd, Member: m}}, func(index proto.Index, err error) {
 		o.counting("voters added")(index, err)

@@ -96,7 +96,7 @@ func (m *hostMachine) beforeNextEvent(do func()) {
 
 func (m *hostMachine) hostSettings() host.Settings {
 	s := host.Settings{
-		ID: m.id, Address: m.replicas[0].address, Cluster: clusterName, FS: m.disk, Dir: hostDir, Repairs: true,
+		ID: m.id, Address: m.replicas[0].address, Cluster: clusterName, FS: m.disk, Dir: hostDir, Repairs: m.settings.repairs,
 		Log:               wal.Options{SegmentBytes: m.settings.segmentBytes, Inline: true, Random: m.salts.Uint64, KeepsReserve: true},
 		HeartbeatInterval: heartbeatInterval, ElectionTimeout: electionTimeout, DiskStallLimit: 5 * electionTimeout,
 		Random: m.salts.Uint64(), BalanceLeaders: m.sizes.balances, SnapshotRate: m.settings.snapshotRate,

@@ -1,11 +1,15 @@
 package simulation
 
 import (
+	"bytes"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/host"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/recovery"
 	"github.com/raft/raft/internal/store/vfs"
 )
 
@@ -17,13 +21,21 @@ func (h hostInjector) LoseMajority(i int) {
 	g := h.pickGroup(h.random)
 	n, m := g.nodes[i], h.machines[i]
 	isPlain := func(n *node) bool { return n.host == nil }
-	if h.faultsOver || slices.ContainsFunc(g.nodes, isPlain) || !g.hasBegun() || n.isUnsound() || n.last <= core.BootstrapIndex || n.isWitness {
-		return
+	switch {
+	case h.faultsOver || slices.ContainsFunc(g.nodes, isPlain) || !g.hasBegun() || n.last <= core.BootstrapIndex || n.isWitness:
+	case !n.isUnsound() && m.mendBit == nil:
+		n.recoverHosted()
 	}
-	if m.mendBit != nil { // a recovery refuses a damaged log
-		return
+}
+
+// tryRecovery follows damage to the log. A recovery of a copy of the disk must be refused, and change nothing.
+func (n *node) tryRecovery(disk *vfs.Memory) {
+	before := disk.Files()
+	_, err := recovery.RecoverDir(disk, host.GroupPath(hostDir, fmt.Sprint(n.group)), proto.Member{ID: n.id}, n.history.draw(n))
+	if isSame := maps.EqualFunc(before, disk.Files(), bytes.Equal); err == nil || !isSame {
+		n.judge.Failf("recovery", "the log of %s is damaged, and a recovery ends with %v; the files are the same: %t", n.id, err, isSame)
 	}
-	n.recoverHosted()
+	n.world.Count("recoveries refused over a damaged log")
 }
 
 // recoverHosted is [node.recoverAlone] on a host.
@@ -50,7 +62,7 @@ func (m *hostMachine) runTool(cutShort string, attempt func() error) error {
 	if isCutShort {
 		m.world.Count(cutShort)
 		err = attempt()
-		m.setDisk(m.disk.CrashClone(vfs.CrashKeep, 0)) // as in [node.recoverDir]
+		m.setDisk(m.disk.CrashClone(m.drawCrashMode(), m.random.Uint64()))
 	}
 	m.noteOfflineFiles(before)
 	return err

@@ -88,6 +88,7 @@ func drawHostSettings(random *rand.Rand) runSettings {
 	s := runSettings{
 		segmentBytes: pick[int64](random, 1<<10, 2<<10, 4<<10, 16<<10), snapshotRate: pick(random, 64<<10, 1<<20),
 		faultPhase: foundingTime + time.Duration(1500+random.IntN(2000))*time.Millisecond, clients: pick(random, 1, 1, 1, 2),
+		leases: random.IntN(4) > 0, clockDrift: pick(random, 0.1, 0.3, 0.6), exceedsDrift: random.IntN(4) == 0, repairs: random.IntN(6) > 0,
 	}
 	if random.IntN(4) == 0 {
 		s.volumeBytes = pick[int64](random, 256<<10, 512<<10)
@@ -105,10 +106,13 @@ func (r *hostRun) drawGroupSettings(random *rand.Rand) runSettings {
 	s.segmentBytes, s.volumeBytes, s.snapshotRate, s.faultPhase = common.segmentBytes, common.volumeBytes, common.snapshotRate, common.faultPhase
 	s.clients, s.thinkTime = common.clients, s.thinkTime*time.Duration(2+r.sizes.groups)
 	s.snapshots = pick(random, 5, 5, 10, 20, 1000) // only LogBytes makes the last take snapshots
-	s.cluster, s.allJoin, s.repairs, s.exceedsDrift = clusterName, true, true, true
-	s.twins, s.turnover, s.disturbs, s.labels, s.verifies = false, false, false, false, false
+	s.cluster, s.allJoin, s.repairs = clusterName, true, common.repairs
+	s.leases, s.clockDrift, s.exceedsDrift = s.leases && common.leases, common.clockDrift, common.exceedsDrift
+	s.twins, s.turnover, s.verifies = false, false, false
 	s.rushes = r.sizes.isBusy
-	s.largest, s.removeDeadAfter = 0, 0
+	if s.volumeBytes > 0 || s.snapshotRate < s.largest { // these runs are too small for such a command
+		s.largest = 0
+	}
 	s.checksums = pick(random, s.checksums, driver.NoChecksums) // comparisons keep a group awake, which makes runs slow
 	return s
 }
@@ -121,6 +125,7 @@ func (r *hostRun) addMachines() {
 			hostRun: r, number: i, id: id, salts: r.world.Random("salts of " + string(id)),
 			clock: r.world.NewClock(time.Duration(r.random.Int64N(int64(time.Hour))), 1+(r.random.Float64()-0.5)/50),
 		})
+		r.machines[i].clock.Bound = r.settings.clockBound()
 	}
 	for _, group := range groupIDs[:r.sizes.groups] {
 		r.addGroup(group)
@@ -212,7 +217,7 @@ func (r *hostRun) run() error {
 	r.world.Inject(r.plan, r.network, hostInjector{hostRun: r})
 	r.world.RunUntil(r.settings.faultPhase, r.hasFailed)
 	if !r.hasFailed() {
-		if err := r.checkHostLiveness(); err != nil && !r.hasFailed() {
+		if err := r.checkHostLiveness(); err != nil && !r.hasFailed() && !r.excusesStandstill() {
 			return err
 		}
 	}

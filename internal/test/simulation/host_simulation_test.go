@@ -25,16 +25,18 @@ func TestHostSimulation(t *testing.T) {
 	for _, kind := range hostFaults {
 		required = append(required, kind.String())
 	}
-	sweep(t, simulateHosts, required, slices.Concat(requiredRareHostEvents, requiredRareSharedEvents, wardEvents(), lastCopyEvents, lastCopyHostEvents))
+	wholeHosts.sweep(t, simulateHosts, required, slices.Concat(requiredRareHostEvents, requiredRareSharedEvents, wardEvents(), lastCopyEvents, lastCopyHostEvents))
 }
 
 func simulateHosts(t *testing.T, seed uint64, total *totals) {
 	if *witnessFlag && !newHostRun(seed, sim.Plan{}).hasWitness() {
 		return
 	}
-	for i, g := range wholeHosts.check(t, seed, total).hosts.groups {
+	s := wholeHosts.check(t, seed, total)
+	for i, g := range s.hosts.groups {
 		g.writeHistory(t, fmt.Sprintf("hosts-%d-group-%d", seed, groupIDs[i]))
 	}
+	total.add(s)
 }
 
 func TestHostSimulationIsDeterministic(t *testing.T) { wholeHosts.checkDeterminism(t) }

@@ -38,12 +38,9 @@ func (s *simulation) membersOf(leader *node) []*node {
 	return slices.DeleteFunc(slices.Clone(s.nodes), func(n *node) bool { return !leader.driver.Configuration().Slot(n.id).IsMember() })
 }
 
-// within runs the world until a condition holds, and reports whether it does.
+// within is [simulation.await] for so many election timeouts.
 func (r *hostRun) within(timeouts time.Duration, holds func() bool) bool {
-	for end := r.world.Now() + timeouts*electionTimeout; r.world.Now() < end && !holds() && !r.hasFailed(); {
-		r.world.RunUntil(r.world.Now()+heartbeatInterval, r.hasFailed)
-	}
-	return holds() || r.hasFailed()
+	return r.await(timeouts*electionTimeout, r.hasFailed, holds)
 }
 
 // sleeps reports whether a group has a leader, and all its members sleep.
@@ -59,10 +56,10 @@ func (s *simulation) hasDivergedMember() bool {
 
 // checkSleep requires that a healthy group falls asleep, and that it replaces a lost leader without any caller.
 func (r *hostRun) checkSleep(g *simulation) error {
-	if g.hasDivergedMember() {
-		return nil // which stays awake
-	}
 	if !r.within(40, g.sleeps) {
+		if g.excusesWakefulness() {
+			return nil
+		}
 		return fmt.Errorf("an idle group does not sleep: %s", g)
 	}
 	lost := g.leader()
@@ -75,6 +72,7 @@ func (r *hostRun) checkSleep(g *simulation) error {
 	if !r.within(10, func() bool { return g.leader() != nil && g.leader().driver.Term() > term }) {
 		return fmt.Errorf("liveness: %s, and no other was elected: %s", loss, g)
 	}
+	r.world.Count("sleeping leaders that were replaced")
 	r.endFaults()
 	if !r.within(40, g.sleeps) {
 		return fmt.Errorf("%s, and the group does not sleep again: %s", loss, g)

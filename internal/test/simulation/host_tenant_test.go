@@ -85,8 +85,7 @@ func (n *node) runTenant(answers []error) {
 	t := n.tenant
 	n.process++
 	machine, err := t.OpenMachine(n.openMachine, func() []error { return answers })
-	missesSurvivor := errors.Is(err, proto.ErrOtherDisk) && n.hasTombstone && len(n.members.recovered) > 0 // in its Peers
-	if missesSurvivor || errors.Is(err, errNotOpened) || n.refusesToBeginAnew(err) {
+	if errors.Is(err, errNotOpened) || n.refusesToBeginAnew(err) || n.excusesRefusedCreate(err) {
 		n.refuseTenant(err)
 		return
 	}
@@ -129,7 +128,7 @@ func (n *node) failHosted(cause error) {
 		n.failOverDivergence()
 	case strings.Contains(cause.Error(), errNotOpened.Error()):
 		n.world.Count("old states that Open did not discard")
-	case n.refusesToBeginAnew(cause), n.keepsUnprovenState(cause):
+	case n.refusesToBeginAnew(cause), n.excusesKeptState(cause):
 	case errors.Is(cause, proto.ErrRemoved):
 		n.checkRemoval()
 	case errors.Is(cause, proto.ErrOtherDisk) && n.mayStop():
@@ -154,7 +153,8 @@ func (n *node) reload() {
 	}
 	state, err := m.load(n.group)
 	was, is := n.durable, state.HardState
-	switch isLost := was.Incarnation > 0 && is.Incarnation != was.Incarnation; {
+	isNameless := n.isOutdated && was.Incarnation == 0 // damaged records hide its incarnation
+	switch isLost := was.Incarnation > 0 && is.Incarnation != was.Incarnation || isNameless && m.shared.Log().Damage(uint64(n.group)) == nil; {
 	case err != nil:
 		n.judge.Failf("reading back", "%s cannot load its state: %v", n.id, err)
 	case isLost && n.isDeleting:
@@ -243,6 +243,8 @@ func (e tenantEnv) Log(line core.LogLine, shortage error) {
 func (n *node) receiveHosted(request proto.PeerRequest, respond proto.Responder) {
 	if beat, isBeat := request.(*proto.Heartbeat); isBeat && n.tenant == nil && n.random.IntN(8) == 0 {
 		n.tryOtherCluster(*beat)
+	} else if isBeat && !n.faultsOver && n.driver != nil && n.driver.Commit() > core.BootstrapIndex && n.random.IntN(32) == 0 {
+		n.tryTwin(*beat)
 	}
 	n.route(request, respond)
 	odds := 50
@@ -254,11 +256,8 @@ func (n *node) receiveHosted(request proto.PeerRequest, respond proto.Responder)
 	if n.faultsOver || n.random.IntN(odds) > 0 {
 		return
 	}
-	recoveries := len(n.members.recovered)
 	n.world.After(n.upTo(4*time.Second), func() {
-		// An invitation that outlasts a recovery opens a replica which no cluster dismisses. Its operator has to delete it.
-		isStale := proto.HeaderOf(request).Disk == proto.WhichIncarnation && len(n.members.recovered) > recoveries
-		if n.host.shared != nil && !n.faultsOver && !isStale {
+		if n.host.shared != nil && !n.faultsOver {
 			n.world.Count("requests replayed")
 			n.route(request, func(response proto.PeerResponse, err error) {
 				if err == nil {
@@ -280,6 +279,22 @@ func (n *node) tryOtherCluster(beat proto.Heartbeat) {
 	if n.tenant != nil {
 		n.judge.Failf("only a leader's call opens a replica", "that of another cluster does on %s", n.id)
 	}
+}
+
+// tryTwin routes a heartbeat as the leader of a twin would send it, which has the same names and was founded on its own.
+func (n *node) tryTwin(beat proto.Heartbeat) {
+	beat.Founding, beat.Term, beat.Match = beat.Founding+2, beat.Term+100, beat.Match+100
+	beat.Disk, beat.Incarnation, beat.Contacts, beat.Members = n.salts.Uint64()|1, n.salts.Uint64()|1, nil, nil
+	if n.driver.Configuration().Founding == 0 { // a group of version 0.4.0 has none
+		return
+	}
+	n.route(&beat, func(_ proto.PeerResponse, err error) {
+		if err == nil {
+			n.judge.Failf("clusters stay apart", "%s follows the leader of a twin", n.id)
+		} else if errors.Is(err, proto.ErrWrongCluster) {
+			n.world.Count("leaders of a twin refused")
+		}
+	})
 }
 
 // route passes a request to the host, and checks whether that may open a replica.

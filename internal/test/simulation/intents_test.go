@@ -54,41 +54,37 @@ func (s *simulation) mayVote(member *node) bool {
 	})
 }
 
-// pendingIntent returns a running member whose intent is not reached, or nil.
-func (s *simulation) pendingIntent() *node {
-	leader := s.leader()
-	if leader == nil {
-		return s.nodes[0]
+// hasPendingIntent reports whether a member runs, and its intent is not reached. There must be a leader.
+func (n *node) hasPendingIntent() bool {
+	slot := n.simulation.leader().driver.Configuration().Slot(n.id)
+	if slot.ID == "" || n.keptAway || n.driver == nil || n.isDamaged() {
+		return false
 	}
-	for _, n := range s.nodes {
-		slot := leader.driver.Configuration().Slot(n.id)
-		if slot.ID == "" || n.keptAway || n.driver == nil || n.isDamaged() {
-			continue
-		}
-		disk := n.driver.Settings().Incarnation
-		switch {
-		case slot.Incarnation == proto.AwaitedIncarnation && !n.driver.IsLoneInitialMember(), slot.IsVacant && slot.Intent.Incarnation == disk && slot.Address == n.address:
-			return n
-		case slot.Intent.Stage == proto.StageMayRepair && n.driver.IsDiverged(): // it cannot say that it keeps its disk
-		case slot.Role == proto.Learner && slot.Incarnation == disk && n.driver.IsDiverged(): // it could not serve, so it gets no vote
-		case slot.Incarnation == disk && slot.Intent.IsPending() && s.mayVote(n):
-			return n
-		case s.settings.allJoin && slot.Incarnation != disk && n.driver.IsNew(): // it heals by itself
-			return n
-		}
+	switch disk := n.driver.Settings().Incarnation; {
+	case slot.Incarnation == proto.AwaitedIncarnation && !n.driver.IsLoneInitialMember():
+		return true
+	case slot.IsVacant && slot.Intent.Incarnation == disk && slot.Address == n.address:
+		return true
+	case slot.Incarnation == disk:
+		return slot.Intent.IsPending()
+	default:
+		return n.settings.allJoin && n.driver.IsNew() // it heals by itself
 	}
-	return nil
 }
 
 // awaitIntents requires that every intent is reached.
 func (s *simulation) awaitIntents(stop func() bool) error {
-	const timeout = 100 * electionTimeout
-	for began := s.world.Now(); !stop() && s.pendingIntent() != nil; {
-		if s.world.Now() > began+timeout {
-			return fmt.Errorf("every intent is reached: that of %s is not: %s", s.pendingIntent().id, s)
+	areReached := func() bool { return s.leader() != nil && !slices.ContainsFunc(s.nodes, (*node).hasPendingIntent) }
+	if s.await(2*recoveryTime, stop, areReached, s.graceOfRestart, s.graceOfAddresses, s.graceOfWitnessPlace, s.graceOfLastCopy) {
+		return nil
+	}
+	if !s.await(recoveryTime, stop, func() bool { return s.leader() != nil }) {
+		return fmt.Errorf("every intent is reached: there is no leader: %s", s)
+	}
+	for _, n := range s.nodes {
+		if !stop() && n.hasPendingIntent() && !n.excusesIntent() {
+			return fmt.Errorf("every intent is reached: that of %s is not: %s", n.id, s)
 		}
-		s.correctAddresses()
-		s.world.RunUntil(s.world.Now()+heartbeatInterval, stop)
 	}
 	return nil
 }

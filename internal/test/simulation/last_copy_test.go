@@ -87,14 +87,6 @@ func (s *simulation) excuseLoss() {
 	})
 }
 
-// excuseTrustInSnapshot precedes a write. If that compacts the log behind a snapshot with a flipped bit that the node has not found
-// yet, the flip destroys those entries. No library can prevent that, because a bit may flip after any check.
-func (n *node) excuseTrustInSnapshot(batch proto.SaveBatch) {
-	if f := n.damage; f != nil && isSnapshot(f.name) && batch.Compacted.Index > 0 && batch.Compacted.Index <= indexOf(f.name) && n.driver.Damage() == nil {
-		n.excuseLoss()
-	}
-}
-
 // excuseLoss precedes a fault that destroys data of all groups.
 func (m *hostMachine) excuseLoss() {
 	for _, g := range m.groups {

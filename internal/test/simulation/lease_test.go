@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -30,6 +31,40 @@ func (s runSettings) clockBound() sim.Bound {
 	return sim.Bound{
 		Rate: s.clockDrift / 4, Leap: time.Duration(s.clockDrift / 5 * float64(electionTimeout)), Rest: 2 * electionTimeout,
 	}
+}
+
+// tryReplacedLeaders follows a commit. It has a client read at once from each member that still leads an earlier term, which a
+// random client seldom does. Its lease must have ended.
+func (n *node) tryReplacedLeaders() {
+	for _, old := range n.nodes {
+		if old.driver == nil || old.driver.Role() != proto.Leader || old.driver.Term() >= n.driver.Term() || old.triedIn == n.driver.Term() {
+			continue
+		}
+		old.triedIn = n.driver.Term()
+		old.later(0, func() {
+			old.readRegister(-1, fmt.Sprintf("%s.%d get k0", old.id, n.world.Events()), proto.ReadOptions{}, clientTimeout, func() {})
+			if !n.settings.exceedsDrift {
+				n.world.Count("leases of replaced leaders tried")
+			}
+		})
+	}
+}
+
+// checkLease freezes a leader until another has committed, which has [node.tryReplacedLeaders] read from it.
+func (w *ward) checkLease() error {
+	g := pick(w.random, w.groups...)
+	old := g.leader()
+	if old == nil || !g.settings.leases || !g.isQuorum(g.members.committed, func(n *node) bool { return n != old }) {
+		return nil
+	}
+	old.readRegister(-1, fmt.Sprintf("%s.%d get k0", old.id, w.world.Events()), proto.ReadOptions{}, clientTimeout, func() {})
+	w.pass(old.upTo(2 * heartbeatInterval))
+	committed := g.committed()
+	w.eachOn(old.number, func(n *node) { n.freeze(true) })
+	w.within(recoveryTime, func() bool { return g.committed() > committed })
+	w.pass(time.Millisecond)
+	w.cure()
+	return w.awaitReadiness()
 }
 
 // newLeaseRun returns a run of three data members with leases, in which the same faults hit each leader again and again.
@@ -74,7 +109,7 @@ func TestLeasesBeyondTheBoundAreStale(t *testing.T) {
 		require.NoError(t, s.run(), "seed %d", seed)
 		return s.world.Counts()
 	}
-	const stale = "stale reads by a lease"
+	stale := strayClock.event()
 	seed := uint64(20) // few short runs have a stale read, and any change of timing moves them
 	for counts(seed, proto.ReadLinearizable, proto.ReadConfirmed, proto.ReadLocal)[stale] == 0 {
 		seed++

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/sim"
 )
@@ -24,7 +23,7 @@ func (s *simulation) checkLiveness(stop func() bool) error {
 	s.emptyMisledFounders()
 	s.undoHopelessDamage()
 	var away []*node
-	if s.random.IntN(2) == 0 && s.wardCheck == nil && !slices.ContainsFunc(s.nodes, func(n *node) bool { return n.isDamaged() || n.ticket != nil }) {
+	if s.random.IntN(3) == 0 && s.wardCheck == nil && !slices.ContainsFunc(s.nodes, func(n *node) bool { return n.isDamaged() || n.ticket != nil }) {
 		away = s.minority()
 	}
 	for _, n := range away {
@@ -41,13 +40,13 @@ func (s *simulation) checkLiveness(stop func() bool) error {
 		err = s.awaitIntents(stop)
 	}
 	if err == nil {
-		err = s.awaitConvergence(fresh, len(away) > 0, stop)
+		err = s.awaitConvergence(fresh, stop)
 	}
 	if err == nil {
 		err = s.awaitWitnessRoom(stop)
 	}
 	if err == nil {
-		err = s.awaitRestores(len(away) > 0, stop)
+		err = s.awaitRestores(stop)
 	}
 	if err == nil {
 		err = s.awaitNaming(stop)
@@ -61,7 +60,7 @@ func (s *simulation) checkLiveness(stop func() bool) error {
 	if err == nil {
 		err = s.awaitCalls(stop)
 	}
-	if err == nil && len(away) == 0 && (s.random.IntN(2) == 0 || s.wardCheck != nil || s.members.committed.Witness() != "") {
+	if err == nil && len(away) == 0 && (s.random.IntN(6) > 0 || s.wardCheck != nil) {
 		return s.checkWard([]*simulation{s}, stop)
 	}
 	if err == nil {
@@ -70,78 +69,43 @@ func (s *simulation) checkLiveness(stop func() bool) error {
 	return err
 }
 
-// awaitFreshCommand waits up to 10 election timeouts for a fresh command to be done, and returns it. If members
-// that moved have not found each other by then, an operator gives them the new addresses, and they get as long
-// again. The command queues behind what a flood has left, so each of those that is done adds to the time.
+// awaitFreshCommand requires that a fresh command is done within 10 election timeouts, and returns it.
 func (s *simulation) awaitFreshCommand(stop func() bool) (fresh string, err error) {
-	done := func() bool {
-		return stop() || fresh != "" && slices.ContainsFunc(s.healthyMembers(), hasApplied(fresh))
-	}
-	attempt := 0
-	try := func(timeout time.Duration) {
-		for end := s.world.Now() + timeout; s.world.Now() < end && !done(); attempt++ {
-			if leader := s.leader(); leader != nil && fresh == "" {
-				command := fmt.Sprintf("fresh%d put fresh %d", len(s.oracle.Operations), attempt)
-				op := s.oracle.Begin(-1, leader.number, s.world.Now(), command)
-				leader.propose(op, func() {
-					if op.Outcome == sim.Done {
-						fresh = command
-					} else if op.Outcome == sim.Refused {
-						s.world.After(0, s.relieveWitness)
-					}
-				})
-			}
-			before := s.floodDone
-			s.world.RunUntil(s.world.Now()+electionTimeout/10, stop)
-			end += time.Duration(s.floodDone-before) * floodCommandTime
+	isDone := func() bool {
+		if leader := s.leader(); leader != nil && fresh == "" {
+			command := fmt.Sprintf("fresh%d put fresh %d", len(s.oracle.Operations), s.world.Events())
+			op := s.oracle.Begin(-1, leader.number, s.world.Now(), command)
+			leader.propose(op, func() {
+				if op.Outcome == sim.Done {
+					fresh = command
+				} else if op.Outcome == sim.Refused {
+					s.world.After(0, s.relieveWitness)
+				}
+			})
 		}
+		return fresh != "" && slices.ContainsFunc(s.healthyMembers(), hasApplied(fresh))
 	}
-	if s.committed() <= core.BootstrapIndex || s.settings.allJoin && !s.isFounded() {
-		try(time.Duration(s.settings.nodes+1) * 11 * electionTimeout) // a founder waits ten timeouts for each silent node
+	limit := 10 * electionTimeout
+	if !s.hasBegun() {
+		limit = 2 * recoveryTime // for the founding
 	}
-	tryAfterStart := func() {
-		if slices.ContainsFunc(s.nodes, (*node).isDamaged) {
-			try(lastCopyTime)
+	for flooded := s.floodDone; !s.await(limit, stop, isDone, s.graceOfSlot, s.graceOfRestart, s.graceOfAddresses, s.graceOfLastCopy); {
+		if limit = s.graceOfFlood(flooded); limit == 0 {
+			return "", fmt.Errorf("liveness: no fresh command was done in time: %s", s)
 		}
-		try(10 * electionTimeout)
-		if m := s.nodes[0].host; m != nil && m.sizes.slots == 1 && s.leader() == nil { // each group ahead may keep it for three timeouts
-			try(time.Duration(3*(m.sizes.groups-1)) * electionTimeout)
-		}
+		flooded = s.floodDone
 	}
-	tryAfterStart()
-	if !done() && s.restartWithAddresses() {
-		tryAfterStart() // a start may find damage that the running node had not met
-	}
-	if !done() {
-		return "", fmt.Errorf("liveness: no fresh command was done in time: %s", s)
-	}
+	s.world.Count("fresh commands done")
 	return fresh, nil
 }
 
-// awaitConvergence waits until all healthy members have applied the command fresh, and no change or call is under
-// way.
-func (s *simulation) awaitConvergence(fresh string, someAreAway bool, stop func() bool) error {
-	const bytesPerEntry = 200 // at most, with the configurations of many members
-	began, timeout := s.world.Now(), 20*electionTimeout
-	timeout += time.Duration(s.judge.Commitments()) * bytesPerEntry * time.Second / time.Duration(s.settings.snapshotRate)
-	if slices.ContainsFunc(s.nodes, (*node).isDamaged) {
-		timeout += lastCopyTime
+// awaitConvergence requires that all healthy members apply the command fresh, and that no change or call stays under way.
+func (s *simulation) awaitConvergence(fresh string, stop func() bool) error {
+	isEqual := func() bool {
+		healthy := s.healthyMembers()
+		return s.isStable() && !slices.ContainsFunc(healthy, not(hasApplied(fresh))) && !slices.ContainsFunc(healthy, (*node).hasCallers)
 	}
-	if someAreAway {
-		timeout *= 3 // their leader may have only bad links
-	}
-	equal := func() bool {
-		return stop() || s.isStable() && !slices.ContainsFunc(s.healthyMembers(), not(hasApplied(fresh))) &&
-			!slices.ContainsFunc(s.healthyMembers(), (*node).hasCallers)
-	}
-	for restarted := false; s.world.Now() < began+timeout && !equal(); {
-		if s.world.Now() > began+10*electionTimeout {
-			restarted = restarted || s.leader() == nil && s.restartWithAddresses()
-			s.correctAddresses()
-		}
-		s.world.RunUntil(s.world.Now()+electionTimeout/10, stop)
-	}
-	if !equal() {
+	if !s.await(recoveryTime, stop, isEqual, s.graceOfRestart, s.graceOfAddresses, s.graceOfLastCopy, s.graceOfHalfDeadLeader, s.graceOfRate) {
 		return fmt.Errorf("liveness: the members did not converge in time: %s", s)
 	}
 	return nil

@@ -47,11 +47,12 @@ type node struct {
 	isWitness    bool // Config.Witness; it changes only with the disk
 	awaitsUpdate bool // see [runSettings.withRollingUpdate]
 
-	frozen    bool
-	hung      bool    // the disk hangs
-	inWrite   func()  // a fault that waits for the next write, or nil
-	slowDisk  float64 // 0: as usual
-	slowApply float64
+	frozen     bool
+	hung       bool    // the disk hangs
+	inWrite    func()  // a fault that waits for the next write, or nil
+	slowDisk   float64 // 0: as usual
+	slowApply  float64
+	shortUntil time.Duration // see [node.noteShortage]
 
 	isRecovering bool // its first start after a recovery is under way, which meets only the faults of [node.disturbJump]
 	isCreated    bool // its replica was created by an operator, and not by a leader
@@ -82,6 +83,7 @@ type node struct {
 	peers             map[proto.NodeID]*peerStream
 	chunk             proto.Entries // the entries that the judge read last
 	snapshotCorrupted bool          // a snapshot of this machine was corrupted
+	triedIn           proto.Term    // see [node.tryReplacedLeaders]
 	compacted         proto.Index   // the log was compacted up to here, by this process or the last
 }
 
@@ -101,6 +103,9 @@ func (n *node) crash(mode vfs.CrashMode, seed uint64) {
 	if n.host != nil {
 		n.host.crash(mode, seed)
 		return
+	}
+	if n.excusesTornLookalike() {
+		n.mendFlip()
 	}
 	n.lastWriteUnknown = n.lastWriteUnknown || n.driver != nil && n.saving != nil
 	n.cutTaskShort()
@@ -260,11 +265,11 @@ func (n *node) turnOnDisk() (time.Duration, error) {
 	}
 	n.driver.CheckWaiting()
 	if err == nil && n.settings.cluster == "" && n.foundsAgain() {
-		n.world.Count("clusters that were founded twice")
-		n.members.foundedTwice = true
+		n.members.foundedTwice = n.excuse(secondCluster, true)
 	}
 	isUndecided := n.last == 0 && (n.settings.waits || n.driver.Last() == core.BootstrapIndex) // a bootstrap counts once it is durable
 	if err == nil && !n.members.foundedTwice && !isUndecided {
+		n.noteShortage()
 		n.observe()
 		n.checkWitnessRules()
 		n.checkRetention()
@@ -290,7 +295,9 @@ func (n *node) written() {
 	if n.lies != nil && n.lies(n) {
 		batch = proto.SaveBatch{}
 	}
-	n.excuseTrustInSnapshot(batch)
+	if n.excusesTrustInSnapshot(batch) {
+		n.excuseLoss()
+	}
 	n.saved(batch, n.storage.Save(batch))
 }
 

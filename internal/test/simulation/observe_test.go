@@ -46,7 +46,9 @@ func (n *node) observe() {
 		Held:          n.memoryUse(), Entry: n.entry,
 		Members: n.known,
 	})
-	n.recordCommit()
+	if n.recordCommit() && n.settings.leases {
+		n.tryReplacedLeaders()
+	}
 }
 
 // memoryUse lists what the node keeps in memory. A bound may be exceeded by one batch.

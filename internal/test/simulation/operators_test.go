@@ -131,8 +131,7 @@ func (o operator) mayFoundAgain(n *node) bool {
 func (o operator) isSafe(changes ...proto.MemberChange) bool {
 	next, err := core.ApplyChanges(o.configuration(), changes, nil)
 	if err == nil && slices.ContainsFunc(withPromotions(next), func(one proto.Configuration) bool { return !o.isViable(one) }) {
-		o.world.Count("unsafe changes skipped")
-		return false
+		return !o.excuse(lostMajority, true)
 	}
 	return true
 }

@@ -184,19 +184,12 @@ func recordsRestore(disk *vfs.Memory, part string) bool {
 	})
 }
 
-// lacksSnapshotForGood reports whether a node stops in the case that docs/internals/repair.md lists: its repair has set aside
-// the snapshot of an unfinished restore, and a leader that has all entries sends none.
-func (n *node) lacksSnapshotForGood(cause error) bool {
-	return n.settings.durable && n.ticket != nil && strings.Contains(cause.Error(), "holds part of a lost snapshot")
-}
-
-// discardPartialState does what that error advises.
+// discardPartialState does what the error of a lost snapshot advises.
 func (n *node) discardPartialState() {
 	n.markLost()
 	n.eraseDisk()
 	n.joins = true
 	n.start()
-	n.world.Count("members replaced over a lost snapshot")
 }
 
 // checkUsable requires that the state is whole.

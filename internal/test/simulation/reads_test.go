@@ -19,17 +19,18 @@ type commitTime struct {
 	shown []time.Duration // by the clock of each machine
 }
 
-// recordCommit records the time if the commit index has advanced.
-func (s *simulation) recordCommit() {
+// recordCommit records the time if the commit index has advanced, and reports whether it has.
+func (s *simulation) recordCommit() bool {
 	index := proto.Index(s.judge.Committed())
 	if index <= s.committed() {
-		return
+		return false
 	}
 	commit := commitTime{index: index}
 	for _, n := range s.nodes {
 		commit.shown = append(commit.shown, n.clock.Now())
 	}
 	s.commits = append(s.commits, commit)
+	return true
 }
 
 // committed returns the highest index that was seen committed on any node.
@@ -90,7 +91,7 @@ func (n *node) readRegister(client int, command string, options proto.ReadOption
 		switch {
 		case err == nil:
 			op.Outcome, op.Index = sim.Done, uint64(index)
-			r.check(command, index)
+			r.check(op, index)
 			if c.waits == 0 {
 				n.world.Count("reads without a turn")
 			}
@@ -130,28 +131,26 @@ type pendingRead struct {
 	sees    proto.Index   // the index that it must cover
 }
 
-// reliesOnClocks reports whether the read may be stale, because it may use a lease while clocks exceed their
-// bound.
-func (r pendingRead) reliesOnClocks() bool {
-	return r.options.Level == proto.ReadLinearizable && r.settings.leases && r.settings.exceedsDrift
+func (r pendingRead) mayUseLease() bool {
+	return r.options.Level == proto.ReadLinearizable && r.settings.leases
 }
 
 func (r pendingRead) isWeak() bool {
-	return r.options.Level == proto.ReadLocal || r.options.MaxStaleness > 0 || r.reliesOnClocks()
+	return r.options.Level == proto.ReadLocal || r.options.MaxStaleness > 0
 }
 
 // check checks a read that has returned an index against the current state machine.
-func (r pendingRead) check(command string, index proto.Index) {
+func (r pendingRead) check(op *sim.Operation, index proto.Index) {
 	r.machine.checkUsable("answers a read")
 	missing, misses := r.oracle.Misses(r.machine.n, uint64(r.sees))
-	stale := misses || index < r.sees
 	switch {
-	case stale && r.options.MinIndex < r.sees && r.reliesOnClocks():
-		r.world.Count("stale reads by a lease")
-	case stale:
+	case !misses && index >= r.sees:
+	case r.excusesStaleness():
+		op.Weak = true
+	default:
 		r.simulation.judge.Failf("reads see what was committed",
 			"%q with %+v on node %s sees what is applied at %d, and must see all up to %d; it misses %v",
-			command, r.options, r.id, index, r.sees, missing)
+			op.Command, r.options, r.id, index, r.sees, missing)
 	}
 	r.count()
 }
@@ -173,6 +172,9 @@ func (r pendingRead) count() {
 		r.world.Count("reads on followers")
 	case o.Level == proto.ReadLinearizable && r.settings.leases && c.Round() == r.round && len(c.Configuration().Incoming) > 1:
 		r.world.Count("reads by a lease")
+		if !r.settings.exceedsDrift {
+			r.world.Count("reads by a lease on sound clocks")
+		}
 	default:
 		r.world.Count("reads on leaders")
 	}

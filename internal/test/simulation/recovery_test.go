@@ -22,7 +22,7 @@ type historyState struct {
 	kept   []proto.Index // for each recovery or restore, the last index that it kept
 	probes []*historyProbe
 
-	isRewritten bool // commands were lost, or a restore has changed all registers, so the clients' history is not linearizable
+	seen *bytes.Buffer // see [simulation.endHistory]
 }
 
 // draw returns the random numbers of the next recovery or restore. They never give two histories the same
@@ -112,7 +112,6 @@ func (n *node) recoverDir(dir string) bool {
 		if after, err = recovery.InspectDir(n.disk, dir); err == nil && after.Fingerprint == before.Fingerprint {
 			err = attempt()
 		}
-		n.setDisk(n.disk.CrashClone(vfs.CrashKeep, 0)) // the kill may have come before the sync, and the judge cannot follow a second loss
 	}
 	switch {
 	case errors.Is(err, proto.ErrInvalidChange) || errors.Is(err, proto.ErrNoData):
@@ -234,8 +233,8 @@ func (s *simulation) recordLoss(n *node, dir string) proto.Index {
 	s.members.recovered = append(s.members.recovered, index)
 	s.members.committedIndex, s.members.added = index, map[proto.NodeID]proto.Index{}
 	clear(s.members.acked)
+	s.endHistory()
 	for _, op := range s.oracle.Lose(kept) {
-		s.history.isRewritten = true
 		s.world.Count("acknowledged commands that were lost")
 		s.scheduleResolve(op)
 	}

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
-	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/sim"
 	"github.com/raft/raft/internal/store"
@@ -19,10 +18,6 @@ import (
 )
 
 // Any number of disks may be corrupted, so only the leader's consent keeps repairs from destroying a majority.
-
-// lastCopyTime is how long a leader with the only copy of some data takes to give up. It tries ten times to hand
-// over, and then waits for another leader.
-const lastCopyTime = (10*(driver.PostponeTimeouts+1) + 40) * electionTimeout
 
 // repairState is the damage of a machine, and the progress of its repair.
 type repairState struct {
@@ -45,8 +40,7 @@ type bitFlip struct {
 	entries []proto.Entries // of a shared log, as they were before; cleaning makes it impossible to undo the flip
 }
 
-// Corrupt flips a bit in the log or the newest snapshot. It spares the last two batches of a file, because one may
-// not be synced, and damage to the last durable one looks like a torn write.
+// Corrupt flips a bit in the log or the newest snapshot.
 func (m injector) Corrupt(i int, seed uint64) {
 	n, random := m.node(i), rand.New(rand.NewPCG(seed, 3))
 	if m.faultsOver || n.driver == nil || n.isUnsound() || n.snapshotCorrupted {
@@ -55,18 +49,30 @@ func (m injector) Corrupt(i int, seed uint64) {
 	files := n.disk.Files()
 	names := slices.DeleteFunc(proto.SortedKeys(files), func(name string) bool { return path.Dir(name) != "data" || path.Ext(name) != ".wal" })
 	name, what := names[random.IntN(len(names))], "logs corrupted"
-	size := settledBytes(files[name])
+	from, size := 0, settledBytes(files[name])
+	if end := lastBatchHead(files[name]); end > size && random.IntN(4) == 0 {
+		from, size, what = size, end, "last batches corrupted"
+	}
 	if newest := n.newestSnapshot(); newest != "" && random.IntN(2) == 0 {
-		name, what, size = newest, "snapshots corrupted", len(files[newest])
+		name, what, from, size = newest, "snapshots corrupted", 0, len(files[newest])
 	}
 	bit := byte(1) << random.IntN(8)
-	n.flip(name, files[name][:1+random.IntN(size)], bit)
+	n.flip(name, files[name][:1+from+random.IntN(size-from)], bit)
 	n.noteDamage(what, random)
 }
 
 // settledBytes returns the length of a file of the log without its last two batches.
 func settledBytes(segment []byte) int {
 	return testenv.DurableBytes(segment[:testenv.DurableBytes(segment)-8])
+}
+
+// lastBatchHead returns where the head of the last batch of a file ends.
+func lastBatchHead(segment []byte) int {
+	at := testenv.DurableBytes(segment)
+	if bytes.HasPrefix(segment[min(at, len(segment)):], []byte("btch")) {
+		return at + 40
+	}
+	return at
 }
 
 // newestSnapshot returns the name of that file, or "".
@@ -272,14 +278,11 @@ func (s *simulation) mayBeRepaired(damaged *node) bool {
 		!slices.ContainsFunc(s.inForce(), func(one proto.Configuration) bool { return !isEnough(one) })
 }
 
-// undoHopelessDamage undoes damage after the faults, if a node has given up a repair that the documentation calls
-// impossible. These cases are: no majority works without the node, no good copy is left, or the cluster of its
-// state is unknown. It never helps a node that works, or that left with a leader's consent.
+// undoHopelessDamage undoes damage after the faults, if a node that its cluster needs has given up its repair with an excuse.
 func (s *simulation) undoHopelessDamage() {
 	for _, n := range s.nodes {
-		isNameless := n.refusal != nil && strings.Contains(n.refusal.Error(), "its state machine")
 		isNeeded := s.mayBelong(n) || s.committed() <= core.BootstrapIndex // a founding needs all of Peers
-		if n.damage != nil && n.driver == nil && n.refusal != nil && isNeeded && (isNameless || n.isSilenced() && !s.mayBeRepaired(n)) {
+		if n.damage != nil && n.driver == nil && n.refusal != nil && isNeeded && n.excusesFailedRepair() {
 			n.undoFlip()
 			n.start()
 		}
@@ -293,10 +296,14 @@ func (s *simulation) undoHopelessDamage() {
 func (n *node) undoFlip() {
 	n.kill()
 	if n.hasFlip() {
-		n.toggle()
-		n.damage, n.refusal, n.retainedFrom = nil, nil, 0 // its last stop may have been a rescue
-		n.world.Count("corruption that no repair could have mended")
+		n.mendFlip()
 	}
+}
+
+func (n *node) mendFlip() {
+	n.toggle()
+	n.damage, n.refusal, n.undoneAt = nil, nil, n.world.Now()
+	n.rescuedIn = n.epoch + 1 // its last stop may have been a rescue
 }
 
 // needsRepair reports whether the machine is returning, or is a member whose damage must be repaired.
@@ -314,12 +321,16 @@ func (n *node) needsRepair() bool {
 
 // awaitRepairs requires that all repairs end.
 func (s *simulation) awaitRepairs(stop func() bool) error {
-	for began := s.world.Now(); !stop() && slices.ContainsFunc(s.nodes, (*node).needsRepair); {
-		if s.world.Now() > began+400*electionTimeout { // a node pauses for up to 128 between two requests
-			return fmt.Errorf("liveness: a repair does not end: %s", s)
+	var next time.Duration // a scrub is too costly for each step
+	haveEnded := func() bool {
+		if s.world.Now() < next {
+			return false
 		}
-		s.correctAddresses()
-		s.world.RunUntil(s.world.Now()+electionTimeout, stop)
+		next = s.world.Now() + electionTimeout
+		return !slices.ContainsFunc(s.nodes, (*node).needsRepair)
+	}
+	if !s.await(2*recoveryTime, stop, haveEnded, s.graceOfRestart, s.graceOfAddresses, s.graceOfRepair) && slices.ContainsFunc(s.nodes, (*node).needsRepair) {
+		return fmt.Errorf("liveness: a repair does not end: %s", s)
 	}
 	return nil
 }

@@ -51,7 +51,7 @@ var requiredEvents = []string{
 
 // requiredRareEvents must all occur within a thousand runs.
 var requiredRareEvents = []string{
-	"writes torn", "transfers interrupted", "transfers resumed", "snapshots cut short", "snapshots that could not be taken", "no snapshot taken",
+	"jobs that hung", "last batches corrupted", "writes torn", "transfers interrupted", "transfers resumed", "snapshots cut short", "snapshots that could not be taken", "no snapshot taken",
 	"members without their disk removed", "ids that came back with an empty disk",
 	"removed nodes that were added again", "newcomers that could not follow",
 	"members that learned of their other disk", "members with a new id", "changes that left one voter, which restarted at once",
@@ -98,6 +98,8 @@ var requiredHostEvents = []string{
 
 // requiredRareHostEvents must all occur within a thousand.
 var requiredRareHostEvents = []string{
+	"jobs that hung", "leaders of a twin refused", "replicas damaged that no group could spare", "recoveries refused over a damaged log",
+	"replicas or deletions that damaged records hid", "remove dead member",
 	"replicas refused over MaxGroups", "newcomers that could not follow", "requests refused over a budget", "transactions that failed",
 	"snapshots corrupted", "damage found at a start", "nodes that left their disk with consent", "snapshots that found no room",
 	"crashes while cleaning", "commands refused for lack of room", "writes of a busy host", "leaders of another cluster refused",

@@ -31,15 +31,18 @@ type foreignState struct {
 
 var errRefusedState = errors.New("the state is of no use")
 
+// errs reports whether the operator makes a mistake, once in so many times while the faults last.
+func (o operator) errs(times int) bool { return !o.faultsOver && o.random.IntN(times) == 0 }
+
 // restore calls Restore, mostly on the leader.
 func (o operator) restore() *sim.Operation {
 	n := o.leader
-	if other := o.nodes[o.random.IntN(len(o.nodes))]; other.driver != nil && o.random.IntN(10) == 0 {
+	if other := o.nodes[o.random.IntN(len(o.nodes))]; other.driver != nil && o.errs(10) {
 		n = other
 	}
 	op := o.oracle.Begin(-1, n.number, o.world.Now(), fmt.Sprintf("restore%d.%d only k%d %d", len(o.name), len(o.oracle.Operations), o.random.IntN(4), o.random.IntN(10)))
 	op.IsRestore = true
-	foreign := &foreignState{Command: op.Command, IsRefused: o.random.IntN(8) == 0, Padding: strings.Repeat(" ", o.random.IntN(1500))}
+	foreign := &foreignState{Command: op.Command, IsRefused: o.errs(8), Padding: strings.Repeat(" ", o.random.IntN(1500))}
 	last := proto.EntryID{Index: 1 + proto.Index(o.random.Uint64N(4<<o.random.IntN(30))), Term: 1}
 	state, _ := json.Marshal(machineSnapshot{Index: last.Index, Foreign: foreign})
 	o.members.largest = max(o.members.largest, wire.EntrySize(min(len(state), o.settings.chunkBytes))) // a piece travels whole too
@@ -52,7 +55,7 @@ func (o operator) restore() *sim.Operation {
 	}
 	file := packBackup(m, state)
 	timeout := 20 * electionTimeout
-	if o.random.IntN(5) == 0 {
+	if o.errs(5) {
 		timeout = time.Duration(o.random.Int64N(int64(3 * heartbeatInterval)))
 	}
 	o.disturbRestore(n)
@@ -70,12 +73,12 @@ func (o operator) restore() *sim.Operation {
 	}
 	unpack := func(backup io.Reader, stage func(io.Reader) (*store.StagedState, error)) (*store.StagedState, proto.BackupMetadata, error) {
 		atLeast = max(last.Index, n.committed())
-		isStopped := !o.faultsOver && n.driver != nil && n.host == nil && !n.frozen && !n.hung && o.random.IntN(20) == 0
+		isStopped := n.driver != nil && n.host == nil && !n.frozen && !n.hung && o.errs(20)
 		if isStopped {
 			n.stop() // the caller's goroutine goes on
 			o.world.After(heartbeatInterval, n.start)
 			o.world.Count("nodes stopped before a backup was staged")
-		} else if o.random.IntN(20) == 0 {
+		} else if o.errs(20) {
 			c.ctx.end()
 		}
 		staged, m, err := recovery.StageBackup(backup, stage)
@@ -104,42 +107,47 @@ func packBackup(m proto.BackupMetadata, state []byte) io.Reader {
 }
 
 // awaitRestores requires, in some runs, that a restore succeeds once the faults are over, and that all members get its state.
-func (s *simulation) awaitRestores(someAreAway bool, stop func() bool) error {
-	isAbsent := func(n *node) bool { return n.lost || n.isDamaged() }         // it may never say what it understands
-	isCramped := s.settings.volumeBytes > 0 && s.settings.volumeBytes < 1<<20 // a few files of the log leave no room for a backup
-	if someAreAway || isCramped || s.random.IntN(8) > 0 && !s.settings.updates || slices.ContainsFunc(s.nodes, isAbsent) {
+func (s *simulation) awaitRestores(stop func() bool) error {
+	if s.random.IntN(6) > 0 && !s.settings.updates || slices.ContainsFunc(s.nodes, func(n *node) bool { return n.keptAway }) {
 		return nil
 	}
 	if err := s.finishUpdate(stop); err != nil {
 		return err
 	}
-	for range 30 {
-		op := &sim.Operation{Outcome: sim.Refused}
-		if leader := s.leader(); leader != nil {
-			op = operator{s, leader, s.random}.restore()
-		}
-		s.world.RunUntil(s.world.Now()+20*electionTimeout, func() bool { return stop() || op.Outcome != sim.Pending })
-		if stop() {
+	for attempts := 1; !s.restores(stop); attempts++ {
+		switch witness := s.members.committed.Witness(); {
+		case stop() || s.excusesFailedRestore():
 			return nil
+		case attempts == 4: // two witnesses may have to go, and the leader may change
+			return fmt.Errorf("liveness: no restore succeeds: %w: %s", s.restoreErr, s)
+		case witness != "":
+			s.removeWitness()
+			s.await(recoveryTime, stop, func() bool { return s.members.committed.Witness() != witness })
 		}
-		if op.Outcome == sim.Done {
-			fresh, err := s.awaitFreshCommand(stop)
-			if err != nil {
-				return err
-			}
-			s.world.Count("restores after the faults")
-			return s.awaitConvergence(fresh, false, stop)
-		}
-		s.removeWitness()
-		s.world.RunUntil(s.world.Now()+electionTimeout, stop)
 	}
-	return fmt.Errorf("liveness: no restore succeeds: %s", s)
+	fresh, err := s.awaitFreshCommand(stop)
+	if err != nil {
+		return err
+	}
+	s.world.Count("restores after the faults")
+	return s.awaitConvergence(fresh, stop)
+}
+
+// restores makes one attempt, and reports whether that has succeeded.
+func (s *simulation) restores(stop func() bool) bool {
+	s.world.RunUntil(s.world.Now()+2*electionTimeout, stop)
+	if !s.await(recoveryTime, stop, func() bool { return s.leader() != nil }) || stop() {
+		return false
+	}
+	op := operator{s, s.leader(), s.random}.restore()
+	s.world.RunUntil(s.world.Now()+recoveryTime+electionTimeout, func() bool { return stop() || op.Outcome != sim.Pending })
+	return op.Outcome == sim.Done
 }
 
 // recordRestore records the outcome of a restore.
 func (n *node) recordRestore(op *sim.Operation, foreign *foreignState, atLeast, index proto.Index, err error) {
 	var unknown *proto.OutcomeUnknownError
-	op.Return = n.world.Now()
+	op.Return, n.restoreErr = n.world.Now(), err
 	switch {
 	case err == nil && (index <= atLeast || foreign.IsRefused):
 		n.judge.Failf("exact outcomes", "%+v is restored at %d, and the log or the backup ended at %d", foreign, index, atLeast)
@@ -254,7 +262,7 @@ func (m *stateMachine) restoreForeign(state machineSnapshot) error {
 	if c := n.driver; c != nil && c.Configuration().Witness() != "" && c.Configuration().Index == proto.Index(at) {
 		n.judge.Failf("no restore beside a witness", "%s restores entry %d, and %s is a member", n.id, at, c.Configuration().Witness())
 	}
-	n.history.isRewritten = true
+	n.endHistory()
 	n.world.Count("backups that replaced a state")
 	return nil
 }

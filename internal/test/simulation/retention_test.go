@@ -104,7 +104,7 @@ func (n *node) checkRetention() {
 		n.world.Count("retentions lost to an accepted state")
 	case n.damage != nil || n.snapshotCorrupted || n.rescuedIn == n.epoch:
 		n.world.Count("retentions lost to a rescue")
-	case n.mayLackSpace():
+	case n.excusesLostRetention():
 		n.world.Count("retentions lost to a lack of space")
 	default:
 		n.judge.Failf("retained entries stay", "%s retains from %d on, and has compacted entry %d", n.id, from, c.Compacted().Index)

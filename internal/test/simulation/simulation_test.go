@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"bytes"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -23,7 +24,7 @@ import (
 
 var (
 	seedFlag      = flag.Uint64("sim.seed", 0, "simulate only the run of this seed, and print its events")
-	seedsFlag     = flag.Int("sim.seeds", 0, "how many runs to simulate; 0: 8, or 150 with RAFT_TEST_FULL=1")
+	seedsFlag     = flag.Int("sim.seeds", 0, "how many runs to simulate; 0: 8, or 500 with RAFT_TEST_FULL=1")
 	firstFlag     = flag.Int("sim.first", 1, "the seed of the first run")
 	witnessFlag   = flag.Bool("sim.witness", false, "skip the seeds whose runs have no witness")
 	traceFlag     = flag.String("sim.trace", "", "the `file` for a page that shows the run of -sim.seed")
@@ -47,49 +48,59 @@ func TestSimulation(t *testing.T) {
 	for kind := range sim.FaultKinds {
 		required = append(required, kind.String())
 	}
-	sweep(t, simulate, required, slices.Concat(requiredRareEvents, requiredRareSharedEvents, wardEvents(), lastCopyEvents, lastCopyNodeEvents))
+	plainNodes.sweep(t, simulate, required, slices.Concat(requiredRareEvents, requiredRareSharedEvents, wardEvents(), lastCopyEvents, lastCopyNodeEvents))
 }
 
-// sweep simulates the seeds that the flags select, and requires that the runs have had certain events.
-func sweep(t *testing.T, simulate func(*testing.T, uint64, *totals), required, requiredRare []string) {
+// sweep simulates the seeds that the flags select. It requires that the runs have had certain events, and have tried each check often.
+func (w *workload) sweep(t *testing.T, simulate func(*testing.T, uint64, *totals), required, requiredRare []string) {
 	require.True(t, *traceFlag == "" && *faultsFlag == "all" && *untilFlag == 0 && *clientsFlag == 0, "these flags need -sim.seed")
-	runs := testenv.Size(8, 150)
+	runs := testenv.Size(8, 500)
 	if *seedsFlag > 0 {
 		runs = *seedsFlag
 	}
 	defer debug.SetGCPercent(debug.SetGCPercent(2000)) // a run keeps a few megabytes, so the collector would run all the time
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(2 << 30))
 	total := &totals{counts: map[string]int{}, runs: map[string]int{}}
-	began := time.Now()
+	began, failsFast := time.Now(), flag.Lookup("test.failfast").Value.String() == "true"
+	goroutines := runtime.NumGoroutine()
 	var workers sync.WaitGroup
 	for first := range runtime.GOMAXPROCS(0) {
 		workers.Go(func() {
-			for seed := *firstFlag + first; seed < *firstFlag+runs; seed += runtime.GOMAXPROCS(0) {
+			for seed := *firstFlag + first; seed < *firstFlag+runs && !(failsFast && t.Failed()); seed += runtime.GOMAXPROCS(0) {
 				simulate(t, uint64(seed), total)
 			}
 		})
 	}
 	workers.Wait()
+	if failsFast && t.Failed() {
+		return
+	}
 	took := time.Since(began)
-	t.Logf("%d runs in %v: %v of virtual time, %d events, %d commands acknowledged", runs, took, total.virtual, total.events, total.acknowledged)
+	assert.Less(t, runtime.NumGoroutine(), goroutines+20, "a goroutine that is left keeps the memory of its run")
+	t.Logf("%d runs in %v: %v of virtual time, %d events, %d commands acknowledged", runs, took, total.virtual, total.events, total.counts["operations done"])
 	for _, kind := range proto.SortedKeys(total.counts) {
 		t.Logf("%8d %s, in %d runs", total.counts[kind], kind, total.runs[kind])
 	}
+	if *witnessFlag {
+		return
+	}
+	total.reportShares(t, t.Logf, w, runs)
 	if runs >= 1000 {
 		required = slices.Concat(required, requiredRare)
 	}
 	for _, kind := range required {
-		assert.True(t, runs < 100 || *witnessFlag || total.counts[kind] > 0, "no run had %q", kind)
+		assert.True(t, runs < 100 || total.counts[kind] > 0, "no run had %q", kind)
 	}
 }
 
 // totals adds up the counts of many runs.
 type totals struct {
-	mu                   sync.Mutex
-	counts               map[string]int // by kind of event
-	runs                 map[string]int // that had the event
-	virtual              time.Duration
-	events, acknowledged int
-	failed               int
+	mu      sync.Mutex
+	counts  map[string]int // by kind of event
+	runs    map[string]int // that had the event
+	virtual time.Duration
+	events  int
+	failed  int
 }
 
 // worthReducing records a failed run, and reports whether to reduce it. Only the first two are, because it is
@@ -101,16 +112,22 @@ func (c *totals) worthReducing() bool {
 	return c.failed <= 2
 }
 
-func (c *totals) add(s *simulation) {
+// add adds the runs of one seed.
+func (c *totals) add(runs ...*simulation) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for kind, n := range s.world.Counts() {
+	counts := map[string]int{}
+	for _, s := range runs {
+		for kind, n := range s.world.Counts() {
+			counts[kind] += n
+		}
+		c.virtual += s.world.Now()
+		c.events += s.world.Events()
+	}
+	for kind, n := range counts {
 		c.counts[kind] += n
 		c.runs[kind]++
 	}
-	c.virtual += s.world.Now()
-	c.events += s.world.Events()
-	c.acknowledged += s.world.Counts()["operations done"]
 }
 
 // check makes the run of a seed, and reports it if it fails.
@@ -123,7 +140,6 @@ func (w *workload) check(t *testing.T, seed uint64, total *totals) *simulation {
 			t.Error(f.explainSmaller(f.reduce(func(*simulation) {})))
 		}
 	}
-	total.add(s)
 	return s
 }
 
@@ -131,31 +147,34 @@ func simulate(t *testing.T, seed uint64, total *totals) {
 	if *witnessFlag && !newSimulation(seed, sim.Plan{}).hasWitness() {
 		return
 	}
-	s := plainNodes.check(t, seed, total)
+	runs := []*simulation{plainNodes.check(t, seed, total)}
+	runs[0].writeHistory(t, fmt.Sprint(seed))
 	if seed%2 == 0 && !*witnessFlag {
 		founding := newFoundingRun(seed)
 		if err := founding.run(); err != nil {
 			t.Errorf("the founding run of seed %d: %v", seed, err)
 		}
-		total.add(founding.simulation)
+		runs = append(runs, founding.simulation)
 	}
-	s.writeHistory(t, fmt.Sprint(seed))
+	total.add(runs...)
 }
 
 // writeHistory writes what the clients saw into the directory of -sim.histories, if there is one.
 func (s *simulation) writeHistory(t *testing.T, name string) {
-	if *historiesFlag == "" || s.history.isRewritten {
-		return
+	s.world.Count("histories for a second judge")
+	if s.endHistory(); *historiesFlag != "" {
+		assert.NoError(t, os.WriteFile(filepath.Join(*historiesFlag, name+".jsonl"), s.history.seen.Bytes(), 0o644))
 	}
-	file, err := os.Create(filepath.Join(*historiesFlag, name+".jsonl"))
-	if err == nil {
-		err = s.oracle.WriteHistory(file)
-	}
-	if err == nil {
-		err = file.Close()
-	}
-	if err != nil {
-		t.Error(err)
+}
+
+// endHistory records what the clients have seen so far, unless it has before. It precedes the loss of commands and the restore of a
+// backup, which no register explains.
+func (s *simulation) endHistory() {
+	if s.history.seen == nil && *historiesFlag != "" {
+		s.history.seen = new(bytes.Buffer)
+		if err := s.oracle.WriteHistory(s.history.seen); err != nil {
+			panic(err)
+		}
 	}
 }
 

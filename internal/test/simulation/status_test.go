@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
@@ -37,7 +38,7 @@ func (n *node) checkStatus(s proto.Status, r *replica.Replica, returned proto.In
 		{(s.Role == proto.Leader) == (s.Leader == s.ID), "a leader names itself"},
 		{(s.Leader == "") == s.LeaderSince.IsZero(), "it says since when a leader is known"},
 		{!serves || (s.Leader == "") == slices.Contains(s.Causes, proto.CauseNoLeader), "it says when there is no leader"},
-		{n.replica != r || n.driver == nil || !r.AwaitsState() || s.AppliedIndex <= core.BootstrapIndex, "a replica that awaits its state shows none"},
+		{!strings.Contains(s.Reason, "has no Join") || len(s.Members) == 0, "an initial member that has begun shows no refusal"},
 		{s.Reason == "" || len(s.Causes) > 0, "a reason has a cause"},
 	} {
 		if !rule.holds {

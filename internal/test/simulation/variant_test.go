@@ -18,13 +18,14 @@ var (
 
 // workload is a kind of run.
 type workload struct {
-	test   string                                       // that makes such runs
-	newRun func(seed uint64, plan sim.Plan) *simulation // draws the plan if that is nil
+	test    string                                       // that makes such runs
+	newRun  func(seed uint64, plan sim.Plan) *simulation // draws the plan if that is nil
+	floorOf func(check) percent
 }
 
 var (
-	plainNodes = &workload{"TestSimulation", newSimulation}
-	wholeHosts = &workload{"TestHostSimulation", newHostRun}
+	plainNodes = &workload{"TestSimulation", newSimulation, func(c check) percent { return c.nodes }}
+	wholeHosts = &workload{"TestHostSimulation", newHostRun, func(c check) percent { return c.hosts }}
 )
 
 // variant is the run of a seed, possibly with fewer faults or clients.

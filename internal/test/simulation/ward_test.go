@@ -24,20 +24,18 @@ import (
 //   - once all say ready, the rest serves without any one that it can spare;
 //   - without the illnesses all get ready, and no operator helps;
 //   - a member that was away catches up with one snapshot of a large state, while the load goes on.
-//
-// docs/internals/test-tools.md lists what it leaves out, and why.
 type ward struct {
 	*simulation // the cluster, or the frame of the hosts
 	groups      []*simulation
 	stop        func() bool
 
-	sick     []int          // machines
-	filled   map[*node]bool // whose disk is full
-	filledAt time.Duration  // when space was last taken from one of those
-	rollout  *illness       // the last one that spreads
-	isIll    bool
-	isUnseen bool // readiness cannot show one of the illnesses
-	viewed   map[*host.Tenant]*overview.Replica
+	sick           []int          // machines
+	filled         map[*node]bool // whose disk is full
+	filledAt       time.Duration  // when space was last taken from one of those
+	rollout        *illness       // the last one that spreads
+	isIll          bool
+	hasThinStreams bool // see [illness.isOfStreams]
+	viewed         map[*host.Tenant]*overview.Replica
 }
 
 const (
@@ -49,28 +47,48 @@ const (
 
 func (s *simulation) checkWard(groups []*simulation, stop func() bool) error {
 	w := &ward{simulation: s, groups: groups, stop: stop, filled: map[*node]bool{}, viewed: map[*host.Tenant]*overview.Replica{}}
-	if stop() || slices.ContainsFunc(groups, (*simulation).needsOperator) {
-		return nil
+	steps := []func() error{w.awaitReadiness, w.grow, w.checkLease, w.checkAny, w.checkUpdate}
+	for _, step := range steps[:len(steps)-w.random.IntN(2)] {
+		if err := step(); err == errExcused {
+			break
+		} else if err != nil {
+			return err
+		}
 	}
-	if err := w.awaitReadiness(); err != nil || stop() {
-		return err
+	return nil
+}
+
+// grow adds voters to a group that has fewer than three, because the checks need one that can spare a member.
+func (w *ward) grow() error {
+	w.world.Count("clusters that got ready")
+	g := pick(w.random, w.groups...)
+	for range 3 - min(3, g.members.committed.Voters()) {
+		if leader := g.leader(); leader != nil && !slices.ContainsFunc(g.nodes, func(n *node) bool { return n.host == nil && w.hosts != nil }) {
+			operator{g, leader, w.random}.addReplica(func() {})
+			w.within(recoveryTime, func() bool { return !g.changing() })
+		}
 	}
-	if s.wardCheck != nil {
-		return s.wardCheck(w)
-	}
-	if groups := w.groupsWithWitness(); len(groups) > 0 && w.random.IntN(2) == 0 {
-		return w.checkFullWitness(pick(w.random, groups...))
-	}
-	if w.random.IntN(5) == 0 {
+	return w.awaitReadiness()
+}
+
+// checkAny makes one of the checks, after which all are ready again.
+func (w *ward) checkAny() error {
+	switch witnessed := w.groupsWithWitness(); {
+	case w.wardCheck != nil:
+		return w.wardCheck(w)
+	case len(witnessed) > 0 && w.random.IntN(2) == 0:
+		return w.checkFullWitness(pick(w.random, witnessed...))
+	case w.random.IntN(6) == 0:
+		return w.checkUpdate()
+	case w.random.IntN(5) == 0:
 		return w.checkAbsence()
-	}
-	if w.random.IntN(6) == 0 || w.settings.durable && w.random.IntN(2) == 0 { // only such machines stream their views
+	case w.random.IntN(4) == 0 || w.settings.durable && w.random.IntN(2) == 0: // only such machines stream their views
 		return w.checkCatchUp()
-	}
-	if w.random.IntN(4) == 0 {
+	case w.random.IntN(4) == 0:
 		return w.checkIllnesses(slices.DeleteFunc(slices.Clone(illnesses), illness.needsLoad), true)
+	default:
+		return w.checkIllnesses(illnesses, false)
 	}
-	return w.checkIllnesses(illnesses, false)
 }
 
 // checkIllnesses draws from a choice of illnesses. An idle ward gets no load until a member is stopped.
@@ -89,36 +107,8 @@ func (w *ward) checkIllnesses(choice []illness, isIdle bool) error {
 	return w.awaitReadiness()
 }
 
-// needsOperator reports whether a cluster has something that does not pass by itself.
-func (s *simulation) needsOperator() bool {
-	leader := s.leader()
-	return leader == nil || s.twin != nil || s.hasDivergedMember() || len(leader.driver.Configuration().Vacancies) > 0 ||
-		len(s.healthyMembers()) < len(leader.driver.Configuration().Members) ||
-		slices.ContainsFunc(s.nodes, func(n *node) bool {
-			isWiped := n.isMember() && (s.members.committed.Incarnation(n.id) != n.durable.Incarnation || n.last == 0)
-			return n.keptAway || isWiped || n.isStray()
-		})
-}
-
-// isStray reports whether a host has a replica outside its group that only an operator can end: an operator has created or
-// stopped it, or it is damaged, and so knows nobody to ask. So it is with an empty one that a late message for its
-// predecessor has reached, if the addition was then given up, and with one that knows none of the present members.
-func (n *node) isStray() bool {
-	if n.host == nil || n.isMember() || !n.mayBelong(n) && n.hasLeft() {
-		return false
-	}
-	isKnown := func(other *node) bool { return other != n && other.isMember() && n.driver.Knows(other.id) }
-	return n.driver == nil || !slices.ContainsFunc(n.nodes, isKnown) || n.driver.Settings().Join && (n.isCreated || !n.driver.Settings().IsInvited || n.last == 0 && n.driver.HasLostDisk(n.clock.Now()))
-}
-
-// within runs the world until a condition holds, and reports whether it does.
 func (w *ward) within(limit time.Duration, holds func() bool) bool {
-	for end := w.world.Now() + limit; !w.stop() && !holds(); w.world.RunUntil(w.world.Now()+heartbeatInterval, w.stop) {
-		if w.world.Now() >= end {
-			return false
-		}
-	}
-	return true
+	return w.await(limit, w.stop, holds)
 }
 
 func (w *ward) pass(d time.Duration) { w.world.RunUntil(w.world.Now()+d, w.stop) }
@@ -144,7 +134,7 @@ func (w *ward) unreadiness() error {
 		for _, g := range w.groups {
 			switch n := g.nodes[machine]; {
 			case !n.isMember():
-			case n.replica == nil || n.driver == nil || n.frozen:
+			case n.frozen || n.listener() == 0 || n.replica != nil && n.driver == nil:
 				return fmt.Errorf("%s does not answer in %s", n.id, g)
 			case n.host != nil:
 				hosting = n.host
@@ -176,12 +166,20 @@ func (w *ward) overviewOf(m *hostMachine) overview.Overview {
 	})
 }
 
-// awaitReadiness requires that all members get ready.
+// awaitReadiness requires that all members get ready. It returns errExcused if they need not, or if the run has stopped.
 func (w *ward) awaitReadiness() error {
-	if !w.within(3*recoveryTime, func() bool { return w.unreadiness() == nil }) {
-		return fmt.Errorf("unready ends: %w: %s", w.unreadiness(), w.simulation)
+	var graces []grace
+	for _, g := range w.groups {
+		graces = append(graces, g.graceOfRate)
 	}
-	return nil
+	switch isReady := w.await(2*recoveryTime, w.stop, func() bool { return w.unreadiness() == nil }, graces...); {
+	case w.stop(), !isReady && slices.ContainsFunc(w.groups, (*simulation).excusesUnreadiness):
+		return errExcused
+	case !isReady:
+		return fmt.Errorf("unready ends: %w: %s", w.unreadiness(), w.simulation)
+	default:
+		return nil
+	}
 }
 
 // sicken gives machines an illness, mostly a leader among them, as far as one of the groups can do without them.
@@ -205,7 +203,7 @@ func (w *ward) sicken(choice []illness) {
 }
 
 func (w *ward) infect(machine int, ill illness) {
-	w.sick, w.isUnseen = append(w.sick, machine), w.isUnseen || ill.isOfStreams
+	w.sick, w.hasThinStreams = append(w.sick, machine), w.hasThinStreams || ill.isOfStreams
 	if ill.spreads {
 		w.rollout = &ill
 	}
@@ -229,7 +227,8 @@ func (w *ward) rollOut() bool {
 }
 
 func (w *ward) cure() {
-	w.isIll = false
+	w.isIll, w.sick, w.hasThinStreams = false, nil, false
+	clear(w.filled)
 	if w.hosts != nil {
 		w.hosts.endFaults()
 		return
@@ -244,15 +243,14 @@ func (w *ward) cure() {
 // patient is a group under the load of a ward.
 type patient struct {
 	*simulation
-	servedAt time.Duration  // when a command was last done promptly
-	last     *sim.Operation // nil: none was proposed
-	hasDone  bool           // any command
-	isSlow   bool           // each majority has a disk that stores fewer commands than the load brings
+	servedAt     time.Duration // when a command was last done promptly
+	hasDone      bool          // any command
+	servedSickAt time.Duration // likewise, by a sick leader
+	doneSickAt   time.Duration // likewise, however late
 
 	leader    *node
 	term      proto.Term
 	calmSince time.Duration
-	dueAt     time.Duration // calm must have begun by then
 }
 
 // load proposes commands at the leader of a group, until isOver says so.
@@ -260,29 +258,36 @@ func (w *ward) load(p *patient, isOver func() bool) {
 	if isOver() {
 		return
 	}
-	if leader := p.simulation.leader(); leader != nil && !p.isSaturated() {
+	if leader := p.simulation.leader(); leader != nil {
 		command := fmt.Sprintf("ward%d-%s get k0", len(p.oracle.Operations), strings.Repeat("x", wardBytes))
 		p.members.largest = max(p.members.largest, wire.EntrySize(len(command)))
 		op := p.oracle.Begin(-1, leader.number, w.world.Now(), command)
 		began := w.world.Now()
-		p.last = op
 		leader.propose(op, func() {
-			p.hasDone = p.hasDone || op.Outcome == sim.Done
-			if op.Outcome == sim.Done && w.world.Now() <= began+promptTime {
-				p.servedAt = w.world.Now()
+			if op.Outcome == sim.Done {
+				p.noteDone(w.world.Now() <= began+promptTime, !w.isHealthy(leader))
 			}
 		})
 	}
 	w.world.After(2*heartbeatInterval, func() { w.load(p, isOver) })
 }
 
-// isSaturated reports whether the last command is under way, and a small witness or a slow disk may take only one at a time.
-// More load would queue for ever.
-func (p *patient) isSaturated() bool {
-	witness := p.witnessOf(p.members.committed)
-	return (p.isSlow || witness != nil && (p.settings.mayFillWitness() || witness.mayLackSpace())) &&
-		p.last != nil && p.last.Outcome == sim.Pending && p.world.Now() < p.last.Call+2*electionTimeout
+func (p *patient) noteDone(isPrompt, isBySick bool) {
+	now := p.world.Now()
+	p.hasDone = true
+	if isPrompt {
+		p.servedAt = now
+	}
+	if isBySick {
+		p.doneSickAt = now
+	}
+	if isPrompt && isBySick {
+		p.servedSickAt = now
+	}
 }
+
+// isServed reports whether a command was done promptly of late.
+func (p *patient) isServed() bool { return p.world.Now() <= p.servedAt+promptTime+2*electionTimeout }
 
 // checkService loads all groups, also those without a healthy majority, which must cost the others nothing.
 func (w *ward) checkService() error {
@@ -290,58 +295,44 @@ func (w *ward) checkService() error {
 	defer func() { isOver = true }()
 	var patients []*patient
 	for _, g := range w.groups {
-		p := &patient{simulation: g, servedAt: began, calmSince: began, dueAt: began + recoveryTime}
+		p := &patient{simulation: g, servedAt: began, calmSince: began}
 		w.load(p, func() bool { return isOver })
 		if g.isQuorum(g.members.committed, w.isHealthy) {
 			patients = append(patients, p)
 		}
 	}
-	var err error
-	w.within(5*recoveryTime, func() bool {
-		isCalm := true
+	for isCalm := false; !isCalm && !w.stop(); w.pass(heartbeatInterval) {
+		isCalm = true
 		for _, p := range patients {
-			w.examine(p)
-			if p.calmSince > p.dueAt {
-				err = fmt.Errorf("a healthy majority serves, and keeps its leader: not beside the sick machines %v since %v: %s", w.sick, began, p.simulation)
+			switch now := w.world.Now(); {
+			case !w.isRestless(p):
+			case now <= began+recoveryTime:
+				p.calmSince = now
+			case !w.excusesUnrest(p):
+				return fmt.Errorf("a healthy majority serves, and keeps its leader: not beside the sick machines %v since %v: %s", w.sick, began, p.simulation)
 			}
 			isCalm = isCalm && w.world.Now() >= p.calmSince+calmTime
 		}
-		return isCalm || err != nil
-	})
+	}
 	w.world.Count("majorities that served beside sick members")
-	return err
+	return nil
 }
 
-// examine records unrest. A sick leader that has served may fail at any time, and hosts may balance their leaders at any time.
-func (w *ward) examine(p *patient) {
-	now := w.world.Now()
-	if p.waitsForData(w.isHealthy) {
-		p.servedAt = now
-	}
-	if p.leader != nil && !w.isHealthy(p.leader) && p.servedAt > p.calmSince {
-		p.dueAt = max(p.dueAt, p.servedAt+recoveryTime)
-	}
-	if now > p.servedAt+promptTime+2*electionTimeout {
-		p.calmSince = now
-	}
-	leader := p.simulation.leader()
+// isRestless reports whether a group does not serve, or has changed its leader since the last call.
+func (w *ward) isRestless(p *patient) bool {
+	leader, former := p.simulation.leader(), p.leader
 	if leader == nil || leader.driver.Term() <= p.term {
-		return
+		return !p.isServed()
 	}
-	if balances := w.hosts != nil && w.hosts.sizes.balances; p.leader != nil && !balances {
-		p.calmSince = now
-	}
-	if p.leader != nil && !w.isHealthy(p.leader) && w.isHealthy(leader) {
+	if former != nil && !w.isHealthy(former) && w.isHealthy(leader) {
 		w.world.Count("sick leaders replaced")
 	}
 	p.leader, p.term = leader, leader.driver.Term()
+	return former != nil || !p.isServed()
 }
 
 // checkReadyIsTrue stops any one machine if all say ready, and have had the time to notice their illnesses.
 func (w *ward) checkReadyIsTrue(illSince time.Duration) error {
-	if w.isUnseen {
-		return nil
-	}
 	w.pass(illSince + recoveryTime - w.world.Now())
 	if w.hosts != nil { // a sleeper may just have lost the space that it had freed
 		w.within(recoveryTime, func() bool { return w.world.Now() > w.filledAt+(host.SpaceTimeouts+1)*electionTimeout })
@@ -350,57 +341,38 @@ func (w *ward) checkReadyIsTrue(illSince time.Duration) error {
 		w.world.Count("illnesses that readiness showed")
 		return nil
 	}
-	stopped := pick(w.random, pick(w.random, w.groups...).membersOnRecord()...).number
-	w.world.Log(sim.Line{Kind: "stop after all were ready", Node: stopped, Peer: -1})
-	w.eachOn(stopped, (*node).kill)
-	isOver := false
-	defer func() { isOver = true }()
-	var patients []*patient
-	for _, g := range w.groups {
-		hasSpace := g.isQuorum(g.members.committed, func(n *node) bool { return !w.filled[n] })
-		if hasSpace && g.isQuorum(g.members.committed, func(n *node) bool { return n.number != stopped }) {
-			isFast := g.isQuorum(g.members.committed, func(n *node) bool { return n.number != stopped && n.slowDisk == 0 })
-			patients = append(patients, &patient{simulation: g, isSlow: !isFast && g.settings.batchBytes < wardBytes})
-			w.load(patients[len(patients)-1], func() bool { return isOver })
-		}
-	}
-	for _, p := range patients {
-		limit := 2 * recoveryTime
-		if !p.isQuorum(p.members.committed, func(n *node) bool { return n.number != stopped && n.slowApply == 0 && n.slowDisk == 0 }) {
-			limit *= 3 // one step of a slow machine may take 18 election timeouts
-		}
-		for _, n := range p.membersOnRecord() {
-			if p.isSlow && n.slowDisk > 0 { // each entry that it lacks costs a write
-				limit += time.Duration(float64(p.committed()-min(n.last, p.committed())) * n.slowDisk * float64(2*time.Second))
-			}
-		}
-		canElect := p.isQuorum(p.members.committed, func(n *node) bool { return n.number != stopped && n.slowDisk < 1 })
-		follows := func(n *node) bool { return n.number != stopped }
-		if !w.within(limit, func() bool { return p.hasDone || !canElect && p.simulation.leader() == nil || p.waitsForData(follows) }) {
-			return fmt.Errorf("ready is true: no service without machine %d, beside the sick %v: %s", stopped, w.sick, p.simulation)
-		}
-		w.world.Count("members stopped after all were ready")
-	}
-	return nil
+	return w.checkWithoutOne()
 }
 
 func (s *simulation) membersOnRecord() []*node {
 	return slices.DeleteFunc(slices.Clone(s.nodes), not((*node).isMember))
 }
 
-// TestWard runs each check of the ward after runs without other faults, so that even a short test has all of them.
+// TestWard runs each check of the ward after runs without other faults, so that even a short test has all of them. Some seeds draw
+// a cluster that cannot spare a member, so it goes on until enough runs have had the check's event.
 func TestWard(t *testing.T) {
-	checks := map[string]func(*ward) error{"absence": (*ward).checkAbsence, "catch-up": (*ward).checkCatchUp}
+	checks := map[string]func(*ward) error{
+		"members that missed their removal and found out": (*ward).checkAbsence,
+		"catch-ups under load":                            (*ward).checkCatchUp,
+		"disks lost in a rolling update":                  (*ward).checkUpdate,
+		"witnesses that were filled":                      func(w *ward) error { return w.checkFullWitness(w.groups[0]) },
+	}
 	for _, ill := range illnesses {
 		checks[ill.name] = func(w *ward) error { return w.checkIllnesses([]illness{ill}, !ill.needsLoad() && w.seed%4 == 0) }
 	}
-	for name, check := range checks {
-		t.Run(name, func(t *testing.T) {
+	for event, check := range checks {
+		t.Run(event, func(t *testing.T) {
 			t.Parallel()
-			for seed := range uint64(testenv.Size(1, 16)) {
-				for _, s := range []*simulation{newSimulation(seed+1, sim.Plan{}), newHostRun(seed+1, sim.Plan{})} {
+			for _, kind := range []*workload{plainNodes, wholeHosts} {
+				for seed, missing := uint64(1), testenv.Size(1, 8); missing > 0; seed++ {
+					require.Less(t, seed, uint64(500), "too few runs of %s have that", kind.test)
+					s := kind.newRun(seed, sim.Plan{})
+					if strings.Contains(event, "witness") && !s.hasWitness() {
+						continue
+					}
 					s.wardCheck = check
-					require.NoError(t, s.runGuarded(), "seed %d", seed+1)
+					require.NoError(t, s.runGuarded(), "seed %d of %s", seed, kind.test)
+					missing -= min(1, s.world.Counts()[event])
 				}
 			}
 		})

@@ -69,13 +69,9 @@ func (n *node) checkStub(chunk *proto.InstallSnapshot) {
 	}
 }
 
-// checkShownLeader requires that the leader which a caller is told of is no witness. A member whose log ends before the
-// addition of that witness cannot know.
+// checkShownLeader requires that the leader which a caller is told of is no witness.
 func (n *node) checkShownLeader(id proto.NodeID, term proto.Term) {
-	if id == "" || term != n.witnesses.ledIn || n.driver == nil {
-		return
-	}
-	if id == n.id || slices.ContainsFunc(n.configurations(), func(one proto.Configuration) bool { return one.Witness() == id }) {
+	if id != "" && term == n.witnesses.ledIn && n.driver != nil && !n.excusesShownWitness(id) {
 		n.judge.Failf("callers see no witness lead", "%s shows %s in term %d", n.id, id, term)
 	}
 }

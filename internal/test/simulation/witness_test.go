@@ -85,9 +85,7 @@ func startWitnessOperator(s *simulation, isFaulty bool) {
 	act = func() {
 		s.world.After(time.Duration(random.Int64N(int64(electionTimeout))), act)
 		switch o := (operator{s, s.leader(), random}); {
-		case o.leader == nil || s.changing():
-		case s.faultsOver:
-			o.freeWaitingWitness()
+		case o.leader == nil || s.changing() || s.faultsOver:
 		case o.configuration().Witness() == "" || random.IntN(8) == 0:
 			o.addWitness()
 		case isFaulty && random.IntN(3) == 0:
@@ -119,8 +117,8 @@ func (o operator) addWitness() {
 	})
 }
 
-// freeWaitingWitness does what the refusal of a witness advises, if a place waits for one: it gives the place up.
-func (o operator) freeWaitingWitness() {
+// freeWaitingWitness does what the refusal of a witness advises, if a place waits for one: it gives the place up. It reports whether one does.
+func (o operator) freeWaitingWitness() bool {
 	one := o.configuration()
 	isWiped := func(n *node) bool { // it cannot say that it understands witnesses
 		return !n.isWitness && one.Slot(n.id).IsMember() && one.Incarnation(n.id) != proto.AwaitedIncarnation && n.last == 0
@@ -130,9 +128,10 @@ func (o operator) freeWaitingWitness() {
 		case !n.isWitness || one.Witness() == n.id || one.Slot(n.id).ID == "":
 		case one.Witness() != "" || one.Intents[n.id].Replaces != "" || slices.ContainsFunc(o.nodes, isWiped):
 			o.ask(one.Index, []proto.MemberChange{remove(n.id)}, o.counting("places of refused witnesses removed"))
-			return
+			return true
 		}
 	}
+	return false
 }
 
 // leaveToWitness cuts data followers off until commits need the witness. They often return just as the leader fails, so that the

@@ -1,0 +1,51 @@
+package simulation
+
+// check is a promise, with the event that a run counts once it has put that promise to the test. A sweep fails if fewer of its runs
+// have done so than these shares, which are about two thirds of the usual ones.
+type check struct {
+	promise, event string
+	nodes, hosts   percent // 0: it does not concern that kind
+}
+
+var checks = []check{
+	{"acknowledged commands stay", "operations done", 90, 90},
+	{"they survive power cuts", "writes cut short", 1, 1},
+	{"the last good copy stays", "audits of the copies", 90, 90},
+	{"histories are linearizable", "histories for a second judge", 90, 90},
+	{"a command in a session runs once", "retries found executed", 1, 1},
+	{"a job's command keeps to its term", "commands of jobs refused", 1, 1},
+	{"outcomes are resolved exactly", "resolutions checked", 1, 1},
+	{"reads see what was committed", "reads, confirmed", 1, 1},
+	{"reads by a lease do so too", "reads by a lease on sound clocks", 1, 1},
+	{"a lease ends before the next leader commits", "leases of replaced leaders tried", 1, 1},
+	{"no read uses a partial state", "reads amid a restore", 1, 1},
+	{"a feed has what was executed", "pieces of feeds checked", 1, 1},
+	{"a feed leaves out repeats", "repeats that a feed left out", 1, 1},
+	{"retained entries stay", "retentions recorded", 1, 1},
+	{"readers catch up", "readers that caught up", 1, 1},
+	{"the status is true", "statuses checked", 1, 1},
+	{"a witness forgets only what a data quorum has", "compactions of witnesses checked", 1, 1},
+	{"a full witness keeps to its bound", "witnesses that were filled", 1, 1},
+	{"a log is compacted only behind a synced state", "state machines synced", 1, 1},
+	{"scrubbing finds damage", "scrubs that found damage", 1, 1},
+	{"damage is repaired", "storage repaired", 1, 1},
+	{"a diverged member is named", "diverged members that all had to name", 1, 1},
+	{"a full disk stops no node", "disk is full", 1, 1},
+	{"backups are consistent", "backups shelved", 1, 1},
+	{"a restore succeeds", "restores after the faults", 1, 1},
+	{"a recovery keeps its log", "recoveries", 1, 1},
+	{"a majority commits once the faults end", "fresh commands done", 90, 90},
+	{"all get ready without an operator", "clusters that got ready", 1, 1},
+	{"a majority serves beside sick members", "majorities that served beside sick members", 1, 1},
+	{"ready is true", "members stopped after all were ready", 1, 1},
+	{"ready is true beside sick members", "members stopped beside sick ones", 1, 1},
+	{"ready is true after a lost disk", "disks lost in a rolling update", 1, 1},
+	{"a host that lacks a replica is not ready", "hosts that had to miss a replica", 0, 1},
+	{"a removed member finds out", "members that missed their removal and found out", 1, 1},
+	{"one snapshot is enough under load", "catch-ups under load", 1, 1},
+	{"a wiped host heals", "wiped replicas that healed", 0, 1},
+	{"a known older copy promises nothing", "older copies with a state ahead of its log", 0, 1},
+	{"groups commit beside a noisy one", "groups that committed beside a noisy one", 0, 1},
+	{"a sleeping group replaces its leader", "sleeping leaders that were replaced", 0, 1},
+	{"stopped replicas hold nothing", "budgets found returned", 0, 90},
+}

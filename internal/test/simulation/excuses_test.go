@@ -1,0 +1,358 @@
+package simulation
+
+import (
+	"errors"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/driver"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// A check asks for what is promised, and looks for an excuse only after it has failed. This file has all excuses, and when each applies.
+
+// excuse is a case in which a promise does not hold. docs/reference/guarantees.md lists the same ones.
+type excuse struct {
+	name    string
+	ceiling percent // of the runs of either kind
+	why     string  // no library could do better; or what this one could do, if isFault
+	isFault bool
+}
+
+var excuses []*excuse
+
+func limit(name string, ceiling percent, why string) *excuse {
+	excuses = append(excuses, &excuse{name: name, ceiling: ceiling, why: why})
+	return excuses[len(excuses)-1]
+}
+
+func fault(name string, ceiling percent, mend string) *excuse {
+	e := limit(name, ceiling, mend)
+	e.isFault = true
+	return e
+}
+
+// Limits of any library.
+var (
+	lostMajority    = limit("lost majority", 99, "data that no majority has cannot be told from data that was never committed; the fault is left out")
+	forgottenVote   = limit("forgotten first vote", 99, "before the log names a disk, an empty one looks the same; the fault is left out")
+	secondCluster   = limit("second cluster", 99, "initial members that are all empty, and that nobody reaches, see what they saw at the first start")
+	hiddenOlderCopy = limit("older copy without a proof", 99, "it is a valid directory; the host is silenced, and wiped unless it notices")
+	strayClock      = limit("clock beyond its bound", 99, "a lease is a bet on the clocks")
+	twinCluster     = limit("twin cluster", 99, "nothing tells two clusters with the same ids and addresses apart before one has begun")
+	movedMembers    = limit("all addresses changed", 99, "a member cannot find peers that cannot find it")
+	unseenFlip      = limit("damage after the last check", 99, "a bit may flip between the check of a snapshot and the compaction behind it")
+	tornLookalike   = limit("damage in the last write", 99, "after a crash it looks like a write that was torn; the flip is undone")
+	hopelessDamage  = limit("damage without a good copy", 99, "a repair needs a majority and a good copy; the flip is undone")
+	lastCopy        = limit("damaged last copy", 99, "its holder cannot tell a slow successor from none, and must not give up early")
+	divergedState   = limit("diverged state", 99, "only an operator knows which state is right")
+	lostDisk        = limit("disk that is not admitted", 99, "only an operator knows whether the old disk is gone for good")
+	unprovenState   = limit("state of another history", 99, "the state may hold writes that its group lacks")
+	ownReplica      = limit("replica of an operator", 99, "one that an operator has created or stopped outside its group waits on purpose")
+	shortage        = limit("no space", 99, "what does not fit must be refused, or push out what was only kept for readers")
+	fullWitness     = limit("full witness", 99, "it must not forget what too few data members have")
+	backlog         = limit("backlog", 99, "a command waits for those before it, and for a slow member of its majority")
+	slowVote        = limit("slow vote", 99, "a vote must be durable before its candidate gives up")
+	idleIllness     = limit("fault that only load shows", 99, "only a write shows a slow disk, and only entries show a thin link")
+	lateIllness     = limit("sick leader that still serves", 99, "nothing is wrong for its callers until it fails")
+	balancing       = limit("balancing", 99, "the operator has asked for changes of the leader")
+	halfDeadLeader  = limit("flapping leader", 99, "it serves through the links that work, and some members lag meanwhile")
+	unknownWitness  = limit("witness not yet known", 99, "a member whose log ends before the addition of a witness cannot know that its leader is one")
+)
+
+// Faults of this library, each with the mechanism that is to mend it.
+var (
+	strayReplica   = fault("stray replica", 99, "the table of peers could ask the rosters of other hosts whether the group has dismissed it")
+	secondSnapshot = fault("second snapshot", 99, "the owner of the view could keep the log until the follower is level, also under the next leader")
+	lostSnapshot   = fault("repair without a snapshot", 99, "a follower could ask the owner of the view for a snapshot")
+	slowRepair     = fault("slow repair", 99, "the table of handovers could ask again as soon as the cluster has changed")
+	sharedSlot     = fault("shared slot", 99, "the owner of the view could give up a slot that it cannot use")
+	logOverrun     = fault("overrun of LogBytes", 99, "the ledger of the volume could grant each batch before it is taken")
+	leftIntent     = fault("intent left behind", 99, "the one procedure for members could end it")
+	missedSurvivor = fault("Create after a recovery", 99, "the one procedure for members could let the replica wait to be added")
+	lateHandover   = fault("late handover", 99, "the table of handovers could judge a leader by how its waits grow")
+	lateRefusal    = fault("overload beside a slow disk", 99, "the ledger of the volume could refuse what the disk cannot store in time")
+)
+
+func (e *excuse) event() string { return "excused: " + e.name }
+
+// excuse counts an excuse that applies, and reports whether it does.
+func (s *simulation) excuse(e *excuse, applies bool) bool {
+	if applies {
+		s.world.Count(e.event())
+	}
+	return applies
+}
+
+// grant is excuse for a check that gets more time.
+func (s *simulation) grant(e *excuse, applies bool, more time.Duration) time.Duration {
+	if !s.excuse(e, applies) {
+		return 0
+	}
+	return more
+}
+
+// errExcused ends a check, and those that depend on it.
+var errExcused = errors.New("there is an excuse")
+
+// Safety.
+
+func (r pendingRead) excusesStaleness() bool {
+	hasStrayed := slices.ContainsFunc(r.nodes, func(n *node) bool { return n.clock.HasStrayed() })
+	return r.excuse(strayClock, r.mayUseLease() && r.options.MinIndex < r.sees && hasStrayed)
+}
+
+// excusesTrustInSnapshot precedes a write, which may compact the log behind a snapshot with a flipped bit that the node has not found.
+func (n *node) excusesTrustInSnapshot(batch proto.SaveBatch) bool {
+	f := n.damage
+	return n.excuse(unseenFlip, f != nil && isSnapshot(f.name) && batch.Compacted.Index > 0 && batch.Compacted.Index <= indexOf(f.name) && n.driver.Damage() == nil)
+}
+
+// excusesTornLookalike precedes a crash.
+func (n *node) excusesTornLookalike() bool {
+	f := n.damage
+	if !n.hasFlip() || isSnapshot(f.name) {
+		return false
+	}
+	n.toggle()
+	defer n.toggle()
+	return n.excuse(tornLookalike, len(f.prefix) > testenv.DurableBytes(n.disk.Files()[f.name]))
+}
+
+func (n *node) excusesShownWitness(id proto.NodeID) bool {
+	knows := id == n.id || slices.ContainsFunc(n.configurations(), func(one proto.Configuration) bool { return one.Witness() == id })
+	return n.excuse(unknownWitness, !knows)
+}
+
+func (n *node) excusesLostRetention() bool { return n.excuse(shortage, n.wasShortOfSpace()) }
+
+func (n *node) excusesFullDisk(err error) bool {
+	if strings.Contains(err.Error(), "the witness") && n.excuse(fullWitness, n.settings.mayFillWitness()) {
+		return true
+	}
+	return n.excuse(shortage, slices.ContainsFunc(n.nodes, (*node).wasShortOfSpace))
+}
+
+// excusesLongLog allows for two batches of each group, and for what [node.noteExcess] has recorded.
+func (m *hostMachine) excusesLongLog(excess int64) bool {
+	for _, n := range m.replicas {
+		excess -= 2*batchBytes + n.excessBytes
+	}
+	return m.excuse(logOverrun, excess <= 0)
+}
+
+// Replicas that stop.
+
+// excusesLostSnapshot holds if a repair has set aside the snapshot of an unfinished restore, and a leader that has all entries sends none.
+func (n *node) excusesLostSnapshot(cause error) bool {
+	return n.excuse(lostSnapshot, n.settings.durable && n.ticket != nil && strings.Contains(cause.Error(), "holds part of a lost snapshot"))
+}
+
+// excusesKeptState holds if nothing proves that the group has the state of a replica. A recovery or a restore may have left some of it
+// behind. Or the group has removed the host, which has also lost its directory: that looks like a group that has begun anew.
+func (n *node) excusesKeptState(cause error) bool {
+	if n.kept == nil || !errors.Is(cause, proto.ErrOtherDisk) || !strings.Contains(cause.Error(), proto.KeepState) {
+		return false
+	}
+	isRecovered := slices.ContainsFunc(n.members.recovered, func(end proto.Index) bool { return n.kept.Index < end })
+	return n.excuse(unprovenState, isRecovered || n.wasForgotten && !n.hasTombstone)
+}
+
+// excusesRefusedCreate holds if the Peers of a deleted replica lack the survivor of a recovery.
+func (n *node) excusesRefusedCreate(err error) bool {
+	return n.excuse(missedSurvivor, errors.Is(err, proto.ErrOtherDisk) && n.hasTombstone && len(n.members.recovered) > 0)
+}
+
+// excusesFailedRepair holds if no majority works without the node, no good copy is left, or the cluster of its state is unknown. It never
+// does for a node that works, or that left with a leader's consent.
+func (n *node) excusesFailedRepair() bool {
+	isNameless := strings.Contains(n.refusal.Error(), "its state machine")
+	return n.excuse(hopelessDamage, isNameless || n.isSilenced() && !n.mayBeRepaired(n))
+}
+
+// excusesStandstill holds if a group of hosts needs a replica that damage keeps from working. Cleaning makes it impossible to undo that.
+func (r *hostRun) excusesStandstill() bool {
+	return r.excuse(hopelessDamage, slices.ContainsFunc(r.groups, func(g *simulation) bool {
+		return slices.ContainsFunc(g.nodes, func(n *node) bool { return n.isSilenced() && g.mayBelong(n) && !n.isSpare() })
+	}))
+}
+
+// Progress after the faults.
+
+// lastCopyTime is how long a leader with the only copy of some data takes to give up. It tries ten times to hand
+// over, and then waits for another leader.
+const lastCopyTime = (10*(driver.PostponeTimeouts+1) + 40) * electionTimeout
+
+func (s *simulation) graceOfLastCopy() time.Duration {
+	return s.grant(lastCopy, slices.ContainsFunc(s.nodes, (*node).isDamaged) || s.undoneAt > 0 && s.world.Now() < s.undoneAt+recoveryTime, lastCopyTime)
+}
+
+// graceOfAddresses has an operator tell the members where the others have moved.
+func (s *simulation) graceOfAddresses() time.Duration {
+	if !s.excuse(movedMembers, s.hasUnknownAddress()) {
+		return 0
+	}
+	s.keepCorrectingAddresses()
+	return 2 * recoveryTime
+}
+
+// graceOfRestart does that by a restart, which a cluster without a leader needs.
+func (s *simulation) graceOfRestart() time.Duration {
+	if !s.excuse(movedMembers, s.leader() == nil && s.hasUnknownAddress()) {
+		return 0
+	}
+	s.restartWithAddresses()
+	return recoveryTime
+}
+
+// graceOfSlot lets each other group keep the only slot of a host for three election timeouts.
+func (s *simulation) graceOfSlot() time.Duration {
+	m := s.nodes[0].host
+	if m == nil {
+		return 0
+	}
+	return s.grant(sharedSlot, m.sizes.slots == 1 && s.leader() == nil, time.Duration(3*(m.sizes.groups-1))*electionTimeout)
+}
+
+// graceOfCapture waits until a capture that hangs has lost the only slot.
+func (r *hostRun) graceOfCapture(noisy *simulation) time.Duration {
+	return r.grant(sharedSlot, r.sizes.slots == 1 && slices.ContainsFunc(noisy.nodes, (*node).hangsInCapture), 11*electionTimeout)
+}
+
+// graceOfFlood gives each command of a flood that was done since a count its time.
+func (s *simulation) graceOfFlood(doneBefore int) time.Duration {
+	return s.grant(backlog, s.floodDone > doneBefore, time.Duration(s.floodDone-doneBefore)*floodCommandTime)
+}
+
+// graceOfRate lets a member that lags get the state and the whole log at SnapshotRate.
+func (s *simulation) graceOfRate() time.Duration {
+	const bytesPerEntry = 200 // at most, with the configurations of many members
+	lags := func(n *node) bool { return n.driver != nil && s.mayBelong(n) && n.last < s.committed() }
+	bytes := s.judge.Commitments()*bytesPerEntry + s.ballast
+	return s.grant(backlog, slices.ContainsFunc(s.nodes, lags), time.Duration(bytes)*time.Second/time.Duration(s.settings.snapshotRate))
+}
+
+func (s *simulation) graceOfHalfDeadLeader() time.Duration {
+	return s.grant(halfDeadLeader, slices.ContainsFunc(s.nodes, func(n *node) bool { return n.keptAway && n.replica != nil }), 2*recoveryTime)
+}
+
+func (s *simulation) graceOfRepair() time.Duration {
+	return s.grant(slowRepair, slices.ContainsFunc(s.nodes, (*node).needsRepair), 400*electionTimeout) // a node pauses for up to 128
+}
+
+// graceOfWitnessPlace has an operator do what the refusal of a witness advises.
+func (s *simulation) graceOfWitnessPlace() time.Duration {
+	o := operator{s, s.leader(), s.random}
+	return s.grant(leftIntent, o.leader != nil && o.freeWaitingWitness(), recoveryTime)
+}
+
+// excusesFailedRestore holds if the backup does not fit, or a member has no disk on which it could say that it takes one.
+func (s *simulation) excusesFailedRestore() bool {
+	return s.excuse(shortage, errors.Is(s.restoreErr, proto.ErrDiskFull)) ||
+		s.excuse(lostDisk, slices.ContainsFunc(s.nodes, (*node).awaitsItsDisk))
+}
+
+// excusesIntent holds for a member whose intent cannot be reached.
+func (n *node) excusesIntent() bool {
+	slot := n.simulation.leader().driver.Configuration().Slot(n.id)
+	if slot.Incarnation != n.driver.Settings().Incarnation {
+		return false
+	}
+	return n.excuse(divergedState, slot.Role == proto.Learner && n.driver.IsDiverged()) || // it could not serve, so it gets no vote
+		n.excuse(leftIntent, slot.Intent.Stage == proto.StageMayRepair && n.driver.IsDiverged()) || // it cannot say that it keeps its disk
+		n.excuse(lostMajority, !n.mayVote(n))
+}
+
+// excusesWakefulness holds if a member needs an operator.
+func (s *simulation) excusesWakefulness() bool {
+	isDamaged := func(n *node) bool { return n.isDamaged() && !n.mayBeRepaired(n) }
+	return s.excuse(divergedState, s.hasDivergedMember()) || s.excuse(hopelessDamage, slices.ContainsFunc(s.healthyMembers(), isDamaged))
+}
+
+// The ward.
+
+// excusesUnreadiness holds if a cluster has something that does not pass by itself.
+func (s *simulation) excusesUnreadiness() bool {
+	has := func(is func(*node) bool) bool { return slices.ContainsFunc(s.nodes, is) }
+	return s.excuse(divergedState, s.hasDivergedMember()) ||
+		s.excuse(lostDisk, has((*node).awaitsItsDisk)) ||
+		s.excuse(ownReplica, has(func(n *node) bool { return n.isOutside() && (n.isCreated || n.driver == nil) })) ||
+		s.excuse(strayReplica, has(func(n *node) bool { return n.isOutside() && n.hasNobodyToAsk() })) ||
+		s.excuse(twinCluster, s.twin != nil)
+}
+
+// awaitsItsDisk reports whether the group keeps a place for the machine, and has not admitted the disk that it has now.
+func (n *node) awaitsItsDisk() bool {
+	slot := n.members.committed.Slot(n.id)
+	return slot.ID != "" && (slot.IsVacant || slot.Incarnation != n.durable.Incarnation || n.last == 0 || n.lost)
+}
+
+// isOutside reports whether a host has a replica that is no member, and has not stopped as removed.
+func (n *node) isOutside() bool {
+	return n.host != nil && !n.isMember() && (n.mayBelong(n) || !n.hasLeft())
+}
+
+// hasNobodyToAsk reports whether a replica knows none of the present members, or is an empty one that a late message has reached.
+func (n *node) hasNobodyToAsk() bool {
+	isKnown := func(other *node) bool { return other != n && other.isMember() && n.driver.Knows(other.id) }
+	s := n.driver.Settings()
+	return !slices.ContainsFunc(n.nodes, isKnown) || s.Join && (!s.IsInvited || n.last == 0 && n.driver.HasLostDisk(n.clock.Now()))
+}
+
+// excusesUnrest holds if a group with a healthy majority has not served, or has changed its leader, after its time for that.
+func (w *ward) excusesUnrest(p *patient) bool {
+	return w.excuse(fullWitness, p.waitsForData(w.isHealthy)) ||
+		w.excuse(lateIllness, w.world.Now() < p.servedSickAt+recoveryTime) ||
+		w.excuse(lateHandover, w.world.Now() < p.doneSickAt+recoveryTime) ||
+		w.excuse(balancing, w.hosts != nil && w.hosts.sizes.balances && p.isServed())
+}
+
+// excusesOutage holds if all were ready, and the others do not serve without a member that was stopped.
+func (w *ward) excusesOutage(p *patient, stopped int) bool {
+	lacksQuorumOf := func(is func(*node) bool) bool {
+		return !p.isQuorum(p.members.committed, func(n *node) bool { return n.number != stopped && is(n) })
+	}
+	return w.excuse(fullWitness, p.waitsForData(func(n *node) bool { return n.number != stopped })) ||
+		w.excuse(shortage, !p.isQuorum(p.members.committed, func(n *node) bool { return !w.filled[n] })) || // it took no commands before either
+		w.excuse(slowVote, p.simulation.leader() == nil && lacksQuorumOf(func(n *node) bool { return n.slowDisk < 1 })) ||
+		w.excuse(idleIllness, w.hasThinStreams) ||
+		w.excuse(lateRefusal, p.settings.batchBytes < wardBytes && lacksQuorumOf(func(n *node) bool { return n.slowDisk == 0 }))
+}
+
+// graceOfSlowMajority allows for steps of a slow machine, each of which may take 18 election timeouts.
+func (w *ward) graceOfSlowMajority(p *patient, stopped int) time.Duration {
+	isFast := func(n *node) bool { return n.number != stopped && n.slowApply == 0 && n.slowDisk == 0 }
+	return w.grant(backlog, !p.isQuorum(p.members.committed, isFast), 5*recoveryTime)
+}
+
+// excusesSecondSnapshot holds if the sender of the first lacks space or no longer leads, or if the member had been level with it before the second.
+func (n *node) excusesSecondSnapshot(sender *node, wasLevel bool) bool {
+	return n.excuse(shortage, sender.wasShortOfSpace() && n.settings.volumeBytes > 0) ||
+		n.excuse(secondSnapshot, wasLevel || sender.driver == nil || sender.driver.Term() != n.arrivedIn)
+}
+
+func TestPageOfGuaranteesListsTheExcuses(t *testing.T) {
+	page, err := os.ReadFile("../../../docs/reference/guarantees.md")
+	require.NoError(t, err)
+	for heading, areFaults := range map[string]bool{"Where a promise ends": false, "Known faults": true} {
+		_, section, _ := strings.Cut(string(page), "## "+heading+"\n")
+		section, _, _ = strings.Cut(section, "\n## ")
+		var listed, want []string
+		for _, row := range regexp.MustCompile(`(?m)^\| \*\*(.+?)\*\* \|`).FindAllStringSubmatch(section, -1) {
+			listed = append(listed, strings.ReplaceAll(row[1], "`", ""))
+		}
+		for _, e := range excuses {
+			if e.isFault == areFaults {
+				want = append(want, e.name)
+			}
+		}
+		require.Equal(t, want, listed, heading)
+	}
+}
