@@ -17,7 +17,7 @@ import (
 // internal/test/scenarios.md. An entry is
 //
 //	name: what goes wrong.
-//	SCENARIO: the test that catches it, or "survives, since" and why no test can catch it
+//	SCENARIO: the test that catches it, or several with "and" between them, or "survives, since" and why no test can catch it
 //	file.go: the function
 //	- a line of it
 //	+ the line that replaces it
@@ -62,12 +62,16 @@ func readMutants(root string) ([]mutant, error) {
 			if err != nil {
 				return nil, fmt.Errorf("%s: %w in\n%s", name, err, entry)
 			}
-			if m.test != "" {
-				if m.testPackage, err = tests.packageOf(m); err != nil {
+			for i, test := range strings.Split(m.test, " and ") {
+				one := m
+				if one.test = test; i > 0 {
+					one.name += "/" + test
+				}
+				if one.testPackage, err = tests.packageOf(one); err != nil {
 					return nil, err
 				}
+				all = append(all, one)
 			}
-			all = append(all, m)
 		}
 	}
 	slices.SortStableFunc(all, func(a, b mutant) int {
@@ -200,6 +204,8 @@ func (index testIndex) packageOf(m mutant) (string, error) {
 		test = m.test
 	}
 	switch dirs := index[test]; {
+	case m.test == "":
+		return "", nil
 	case len(dirs) == 0:
 		return "", fmt.Errorf("%s: there is no test %s", m.name, m.test)
 	case slices.Contains(dirs, path.Dir(m.file)):
