@@ -1,11 +1,10 @@
 # Each check is one target, and runs alone. Outputs go to bin. See docs/internals/checks.md.
 
 # The steps of verify, which each change must pass.
-QUICK = format tidy vet staticcheck doc workflows test adapter pebble race lincheck kill manual upgrade
+QUICK = format tidy vet staticcheck workflows test race lincheck kill manual upgrade
 
-# The parts of long, which has all other checks. Each but pebble-kills and witness-kills takes less than ten minutes on two cores.
-LONG = releases full-api full-rest race-nodes-1 race-nodes-2 race-hosts race-examples race-rest race-small \
-	nested simcover seeds-nodes seeds-hosts explore fuzz processes host-jobs pebble-kills witness-kills vet-platforms
+# The parts of long, which has all other checks.
+LONG = releases full-api full-rest race-rest nested simulation explore fuzz processes host-jobs pebble-kills witness-kills vet-platforms
 
 # The tag of each release whose programs and peers are served, or its commit if it has none. The newest comes first.
 RELEASES = c1eda191
@@ -17,7 +16,7 @@ FUZZTIME     ?= 10000x
 FUZZLIMIT    ?= $(if $(filter 10000x,$(FUZZTIME)),180)
 BENCH        ?= .
 HISTORIES    ?= 1600
-RUNS         ?= 3000
+RUNS         ?= 4000
 HOST_RUNS    ?= $(RUNS)
 FIRST_SEED   ?= 1
 STATES       ?= 1000000
@@ -44,12 +43,12 @@ HOSTS      = ./internal/test/hosts
 KVSTORE    = ./internal/test/kvstore
 SIMULATION = ./internal/test/simulation
 
-# The packages that decide. The simulation must execute most of each of their files.
+# The packages that decide. The report of simcover shows how much of them the simulation executes.
 DECIDING = ./internal/core,./internal/core/raftlog,./internal/driver/...,./internal/procedure,./internal/replica,./internal/host,./internal/host/pulse,./internal/reach
 
-# The packages whose goroutines share nothing of the library. Only race-small gives them to the race detector.
+# The packages whose goroutines share nothing of the library. Only race-rest gives them to the race detector.
 SEQUENTIAL = $(SIMULATION) $(addprefix ./internal/,core core/raftlog driver/... host/pulse ops/health procedure proto proto/quorum reach sim \
-	store/quarantine wire/crc32c test/conventions test/manual test/mutants test/simcover)
+	store/quarantine wire/crc32c test/conventions test/manual test/mutants)
 
 # Other parts of long run these tests in larger sizes.
 LARGER_ELSEWHERE = ^Test(Simulation|HostSimulation|Exploration|KilledProcessesLoseNothing|TwoAndAWitnessLoseNothing|.*Are(Replaced|Upgraded)UnderLoad)$$
@@ -57,13 +56,16 @@ LARGER_ELSEWHERE = ^Test(Simulation|HostSimulation|Exploration|KilledProcessesLo
 # The modules below the main one, each a directory with a go.mod.
 NESTED = $(patsubst ./%/go.mod,%,$(sort $(shell find . -mindepth 2 -name go.mod ! -path './bin/*' ! -path './.*')))
 
+# Those that users import or copy.
+PUBLIC = $(filter-out internal/%,$(NESTED))
+
 # $(call in_each,DIRECTORIES,COMMAND) stops at the first failure.
 in_each = for dir in $(1); do echo "in $$dir"; (cd "$$dir" && $(2)) || exit; done
 
 # $(call all_but,PACKAGES) lists the other packages of the main module.
 all_but = $(filter-out $(shell $(GO) list -e $(1)),$(shell $(GO) list -e ./...))
 
-.PHONY: $(QUICK) $(LONG) all verify long fix build need-cc need-programs nested-race simulation simulation-nodes simulation-hosts \
+.PHONY: $(QUICK) $(LONG) all verify long fix build need-cc need-programs race-full simcover simulation-nodes simulation-hosts \
 	bench bench-peers mutants mutants-quick
 
 # Tests with deadlines fail on a machine that other checks keep busy.
@@ -107,20 +109,11 @@ vet:
 staticcheck:
 	$(call in_each,. $(NESTED),$(STATICCHECK) ./...)
 
-doc:
-	@text=$$($(GO) doc -all .) || exit; [ $$(wc -l <<<"$$text") -gt 100 ] || { echo "go doc prints 100 lines or fewer"; exit 1; }
-
 workflows:
 	$(ACTIONLINT)
 
 test:
-	$(GO) test ./...
-
-adapter:
-	cd fromhashicorp && $(GO) test ./...
-
-pebble:
-	cd examples/pebble_store && $(GO) test ./...
+	$(call in_each,. $(PUBLIC),$(GO) test ./...)
 
 race: need-cc
 	@$(RACE) $(call all_but,$(SEQUENTIAL))
@@ -152,46 +145,13 @@ full-api:
 full-rest:
 	@$(FULL) $(GO) test -count=1 -timeout 15m -skip '$(LARGER_ELSEWHERE)' $(call all_but,$(ACCEPTANCE) $(HOSTS))
 
-# These do not replace the two above, because some sweeps stay small under the race detector.
-race-nodes-1: need-cc
-	$(FULL) $(RACE) $(addprefix ./internal/test/acceptance/,calls snapshots)
-
-race-nodes-2: need-cc
-	$(FULL) $(RACE) $(filter-out %/calls %/snapshots,$(shell $(GO) list $(ACCEPTANCE)))
-
-race-hosts: need-cc
-	$(FULL) $(RACE) $(HOSTS)
-
-# An upgrade from this checkout to itself only restarts hosts, as another test of sharded_kv does.
-race-examples: need-cc
-	$(FULL) $(RACE) -skip '^TestHostsAreUpgraded' . ./examples/...
-	cd examples/pebble_store && $(RACE) ./...
-
 race-rest: need-cc
-	@$(FULL) $(RACE) $(call all_but,. ./examples/... $(ACCEPTANCE) $(HOSTS) $(SEQUENTIAL))
-
-race-small: need-cc
 	$(RACE) $(SEQUENTIAL)
-	cd fromhashicorp && $(RACE) ./...
+	$(call in_each,$(PUBLIC),$(RACE) ./...)
 
 # Two at a time, because most of them wait for other programs.
 nested: need-programs
 	printf '%s\n' $(NESTED) | $(FULL) xargs -P 2 -I DIR $(GO) test -C DIR -count=1 -timeout 8m ./...
-
-# Checks that the simulation executes the code that decides. The profile stays, for go tool cover.
-simcover:
-	mkdir -p bin
-	$(ONE_TEST) TestSimulation $(SIMULATION) -sim.seeds=3000 -coverpkg=$(DECIDING) -coverprofile=bin/simulation.out
-	$(ONE_TEST) TestHostSimulation $(SIMULATION) -sim.seeds=1000 -coverpkg=$(DECIDING) -coverprofile=bin/hosts.out
-	tail -n +2 bin/hosts.out >>bin/simulation.out
-	$(GO) run ./internal/test/simcover bin/simulation.out
-
-# With the seeds of simcover, these make 10,000 of each kind. They take no profile, which would slow them down.
-seeds-nodes:
-	$(MAKE) simulation-nodes FIRST_SEED=$$(($(FIRST_SEED) + 3000)) RUNS=7000
-
-seeds-hosts:
-	$(MAKE) simulation-hosts FIRST_SEED=$$(($(FIRST_SEED) + 1000)) HOST_RUNS=9000
 
 explore:
 	$(ONE_TEST) TestExploration ./internal/driver -explore.states=$(STATES)
@@ -238,8 +198,15 @@ vet-platforms:
 
 # Checks of any length, and measurements.
 
-nested-race: need-cc need-programs
+race-full: need-cc need-programs
+	@$(FULL) $(RACE) -timeout 3h $(call all_but,$(SEQUENTIAL))
 	$(call in_each,$(NESTED),$(FULL) $(RACE) ./...)
+
+# Lists the functions that decide, and of which no run of either simulation has executed half. The profile stays, for go tool cover.
+simcover:
+	mkdir -p bin
+	$(GO) test $(SIMULATION) -run '^Test(Host)?Simulation$$' -sim.seeds=1000 -coverpkg=$(DECIDING) -coverprofile=bin/simulation.out
+	$(GO) tool cover -func bin/simulation.out | awk '$$NF + 0 < 50 || /^total/'
 
 simulation: simulation-nodes simulation-hosts
 

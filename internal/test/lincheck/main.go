@@ -1,7 +1,7 @@
 // Lincheck checks whether what clients saw of a cluster is linearizable: as if
 // each operation had happened at once, at some moment between its call and its
 // return. It reads histories that the simulation writes with -sim.histories, and the
-// tests of the example kv_store with -history, one JSON object in a line:
+// tests of real processes with -histories, one JSON object in a line:
 //
 //	go run . [-timeout 30s] [-html DIR] DIR|FILE...
 //
