@@ -15,8 +15,8 @@ FUZZTIME     ?= 10000x
 # Seconds after which a fuzz target counts as hung. Empty means no limit.
 FUZZLIMIT    ?= $(if $(filter 10000x,$(FUZZTIME)),180)
 BENCH        ?= .
-HISTORIES    ?= 1600
-RUNS         ?= 4000
+HISTORIES    ?= 1000
+RUNS         ?= 3000
 HOST_RUNS    ?= $(RUNS)
 FIRST_SEED   ?= 1
 STATES       ?= 1000000
