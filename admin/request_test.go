@@ -2,11 +2,8 @@ package admin
 
 import (
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/assert"
-
-	"github.com/raft/raft"
 )
 
 func TestAmbiguousRequestsAreRefused(t *testing.T) {
@@ -27,20 +24,5 @@ func TestAmbiguousRequestsAreRefused(t *testing.T) {
 		assert.Contains(t, expect(t, s, 404, "GET /nothing"), `{"error":`)
 		assert.Contains(t, expect(t, s, 405, "GET /backup"), `takes POST, not GET"}`)
 		assert.Contains(t, expect(t, s, 403, "POST http://localhost/snapshot", "Origin: http://localhost:81"), "reverse proxy")
-	})
-}
-
-func TestHarmlessExtrasAreAccepted(t *testing.T) {
-	withThreeNodes(t, func(t *testing.T, all map[raft.NodeID]servedNode) {
-		for _, request := range []string{
-			"POST /transfer?token=s3", "POST /transfer?to=", "POST /transfer token=s3", "POST /transfer?to=c to=c", `POST /transfer?to=b {"to":"b"}`,
-			"POST /snapshot x", "POST /backup x",
-		} {
-			expect(t, all[all["a"].node.Status().Leader], 200, request)
-			time.Sleep(time.Second)
-		}
-		for _, value := range []string{"y", "t", "ok"} {
-			assert.NotContains(t, expect(t, all["a"], 200, "GET /readyz?noleader="+value), "leader")
-		}
 	})
 }

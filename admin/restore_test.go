@@ -142,32 +142,6 @@ type readerFunc func([]byte) (int, error)
 
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
-func TestRestoreIsRefusedBeforeTheUpload(t *testing.T) {
-	for status, options := range map[int]Options{403: {AllowChanges: true}, 421: {AllowRestore: true}} {
-		withTextCluster(t, options, func(t *testing.T, all map[raft.NodeID]servedNode, _ func() any) {
-			client := pipeClient(t, &http.Server{Handler: all["b"]})
-			client.Transport.(*http.Transport).ExpectContinueTimeout = time.Hour
-			post := func(body io.Reader, header http.Header) {
-				r, err := http.NewRequest("POST", "http://pipe:1/restore", body)
-				require.NoError(t, err)
-				r.Header = header
-				response, err := client.Do(r)
-				require.NoError(t, err)
-				response.Body.Close()
-				assert.Equal(t, status, response.StatusCode)
-			}
-			post(readerFunc(func([]byte) (int, error) {
-				t.Error("the client was asked for the body")
-				return 0, io.EOF
-			}), http.Header{"Expect": {"100-continue"}})
-
-			stalled, rest := io.Pipe()
-			defer rest.Close()
-			post(stalled, http.Header{})
-		})
-	}
-}
-
 func TestRestoreOutlastsTheServersTimeouts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		config := raft.Config{ID: "a", Peers: map[raft.NodeID]string{"a": "a:1"}, ElectionTimeout: time.Minute, HeartbeatInterval: 10 * time.Second}

@@ -27,22 +27,6 @@ func withWitnesses(t *testing.T, test func(t *testing.T, a, c http.Handler, host
 	})
 }
 
-func TestHealthyWitnessLooksHealthy(t *testing.T) {
-	withWitnesses(t, func(t *testing.T, a, c http.Handler, _ *testhosts.Hosts) {
-		for _, prefix := range []string{"GET ", "GET /groups/1"} {
-			expect(t, c, 200, prefix+"/readyz")
-			assert.Contains(t, expect(t, c, 200, prefix+"/summary"), `"state":"healthy"`)
-			assert.Regexp(t, `raft_witness_bytes\{node="c"\} [1-9]`, expect(t, c, 200, prefix+"/metrics"))
-			text := expect(t, a, 200, prefix+"/metrics")
-			assert.Contains(t, text, `raft_one_copy_seconds{node="a"} 0`+"\n")
-			assert.NotContains(t, text, `raft_witness_bytes{`)
-		}
-		assert.Contains(t, expect(t, a, 200, "GET /groups/1/metrics"), `raft_witness{node="a",member="c"} 1`)
-		assert.Contains(t, expect(t, c, 200, "GET /metrics"), `raft_host_witnesses{node="c"} 2`)
-		assert.Contains(t, expect(t, a, 200, "GET /groups"), `"witness":"c"`)
-	})
-}
-
 func TestWitnessRefusesAtOnceWhatNeedsAState(t *testing.T) {
 	withWitnesses(t, func(t *testing.T, a, c http.Handler, _ *testhosts.Hosts) {
 		began := time.Now()

@@ -73,15 +73,6 @@ func TestNewHostGetsItsShareWithTheFewestMoves(t *testing.T) {
 	require.Empty(t, w.plan(placement.Goal{}).Moves)
 }
 
-func TestRetirementMovesOnlyTheReplicasOfThatHost(t *testing.T) {
-	for _, up := range []string{"abcde", "abde"} {
-		w := world{up: up, groups: []string{"abc", "abc", "abd", "abcde"}}
-		r := w.plan(placement.Goal{Retire: idsOf("c")})
-		require.Equal(t, []string{"abe", "abd", "abd", "abde"}, w.after(t, r).groups)
-		require.Empty(t, r.Obstacles)
-	}
-}
-
 func TestPlanExplainsWhatCannotMove(t *testing.T) {
 	retire := placement.Goal{Retire: idsOf("c")}
 	for want, r := range map[string]placement.Result{

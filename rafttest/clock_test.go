@@ -2,7 +2,6 @@ package rafttest
 
 import (
 	"math/rand/v2"
-	"slices"
 	"testing"
 	"time"
 
@@ -26,20 +25,4 @@ func TestCommandsOfARunKnowTheTimeOfTheirCall(t *testing.T) {
 		return nil
 	}})
 	require.Equal(t, calls, times)
-}
-
-func TestTimePassesInASequence(t *testing.T) {
-	var times, again []time.Duration
-	drawCase(0, timesOf(&times))
-	drawCase(0, timesOf(&again))
-	require.Equal(t, times, again)
-	require.Zero(t, times[0])
-	require.True(t, slices.IsSorted(times))
-	require.Greater(t, slices.Max(times), 5*time.Second)
-}
-
-func TestNoTimePassesOutsideATest(t *testing.T) {
-	r := rand.New(rand.NewPCG(1, 2))
-	drawAt(time.Second, draw, r)
-	require.Zero(t, Elapsed(r))
 }

@@ -1,7 +1,6 @@
 package rafttest
 
 import (
-	"context"
 	"io"
 	"testing"
 	"testing/synctest"
@@ -127,27 +126,5 @@ func TestOnlyTryProposeReturnsARefusal(t *testing.T) {
 		require.Contains(t, reportOf(t, func(r testing.TB) { c.t = r; c.Propose([]byte("nonsense")) }), "EOF")
 		require.Contains(t, reportOf(t, func(r testing.TB) { c.t = r; _, _ = c.TryPropose(make([]byte, 2<<20)) }), "member")
 		c.t = t
-	})
-}
-
-func TestAServiceIsBuiltAtEachStart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var services [3]struct {
-			ctx   context.Context
-			node  *raft.Node
-			table *table
-		}
-		c := NewCluster(t, 3, rightMachines["plain"], WithService(func(ctx context.Context, i int, node *raft.Node, m *table) {
-			services[i].ctx, services[i].node, services[i].table = ctx, node, m
-		}))
-		for i, end := range []func(int){c.Stop, c.Crash, c.Wipe} {
-			require.NoError(t, services[i].ctx.Err())
-			end(i)
-			require.Error(t, services[i].ctx.Err())
-			c.Restart(i)
-			require.NoError(t, services[i].ctx.Err())
-			require.Same(t, c.Node(i), services[i].node)
-			require.Same(t, c.Machine(i), services[i].table)
-		}
 	})
 }

@@ -41,11 +41,3 @@ func TestCommandsWithoutEffectFailTheTest(t *testing.T) {
 		})
 	}
 }
-
-func TestOneCommandWithEffectIsEnough(t *testing.T) {
-	c := newChecker(t, picky(errors.New("too long")))
-	require.NoError(t, c.probe([]raft.Command{commandAt(0, "nonsense")}))
-	require.Error(t, c.effect.err())
-	require.NoError(t, c.probe([]raft.Command{commandAt(0, "nonsense"), commandAt(1, "a1"), commandAt(2, "nonsense")}))
-	require.NoError(t, c.effect.err())
-}

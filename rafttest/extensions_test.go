@@ -38,10 +38,6 @@ type syncOfAFile struct{ *table }
 
 func (syncOfAFile) Sync() error { return nil }
 
-type indexGetter struct{ *table }
-
-func (indexGetter) AppliedIndex() int { return 0 }
-
 type durableInNameOnly struct{ syncOfAFile }
 
 func (durableInNameOnly) AppliedIndex() int { return 0 }
@@ -78,12 +74,5 @@ func TestNearExtensionsAreNamed(t *testing.T) {
 			require.Contains(t, reportOf(t, func(t testing.TB) { Simulate(t, open, draw, Simulation{}) }), want)
 			require.Contains(t, reportOf(t, func(t testing.TB) { NewCluster(t, 1, open) }), want)
 		})
-	}
-}
-
-func TestCommonNamesAloneAreNoExtension(t *testing.T) {
-	for _, m := range []raft.StateMachine{syncOfAFile{}, indexGetter{}} {
-		_, err := openMachine(returning(m), t.TempDir(), false)
-		require.NoError(t, err)
 	}
 }

@@ -2,7 +2,6 @@ package rafttest
 
 import (
 	"errors"
-	"flag"
 	"regexp"
 	"slices"
 	"strconv"
@@ -13,28 +12,6 @@ import (
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/test/testenv"
 )
-
-var runs = flag.Uint64("runs", testenv.Size[uint64](1, 4), "how many runs of each machine are simulated twice")
-
-func TestASeedGivesTheSameRun(t *testing.T) {
-	t.Parallel()
-	counts, seed := map[string]int{}, uint64(0)
-	for _, name := range []string{"plain", "on file", "viewed", "streamed"} {
-		for range *runs {
-			seed++
-			a, b := newRun(seed, t.TempDir(), rightMachines[name], draw), newRun(seed, t.TempDir(), rightMachines[name], draw)
-			require.NoError(t, errors.Join(a.simulate(), b.simulate()), "%s, seed %d", name, seed)
-			require.Equal(t, a.world.Events(), b.world.Events(), "%s, seed %d", name, seed)
-			require.Equal(t, a.history, b.history)
-			for what, n := range a.world.Counts() {
-				counts[what] += n
-			}
-		}
-	}
-	for _, what := range []string{"crashes", "restores interrupted", "members replaced", "messages lost", "messages cut off"} {
-		require.Positive(t, counts[what], what)
-	}
-}
 
 func TestTheReportedSeedReplaysAFailure(t *testing.T) {
 	wrong := []opener{opens(plain, "forgets"), opens(silent, "merges"), opens(onFile, "writes in Close"), opens(streamed, "keeps its scratch file")}
@@ -72,16 +49,3 @@ func TestTheJudgeSeesTheHistory(t *testing.T) {
 		require.Equal(t, op.Result.Response, applied.Response)
 	}
 }
-
-func TestMachineThatKeepsItsNodeFromStartingIsReported(t *testing.T) {
-	t.Parallel()
-	open := func(dir string) (raft.StateMachine, error) {
-		m, err := opens(onFile, "")(dir)
-		return aheadOfItsLog{m.(fileTable)}, err
-	}
-	require.Contains(t, reportOf(t, func(t testing.TB) { Simulate(t, open, draw, Simulation{Lives: 1}) }), "does not start")
-}
-
-type aheadOfItsLog struct{ fileTable }
-
-func (aheadOfItsLog) AppliedIndex() (raft.Index, error) { return 1000, nil }

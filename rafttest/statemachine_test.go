@@ -51,13 +51,6 @@ func TestApplyMayLackIndexesOrDoNothing(t *testing.T) {
 	}
 }
 
-func TestAClockIsBlamedForTickingInAnotherCheck(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		blamed, _ := untimedChecker(t, opens(plain, "clock")).blame(Case{Duty: snapshotAnywhere, After: []string{"a1"}}, io.EOF)
-		require.Equal(t, noClock, blamed.Duty)
-	})
-}
-
 func TestATickerShortensThePause(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

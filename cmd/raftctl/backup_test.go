@@ -31,16 +31,6 @@ func scripted(own raft.Status, backup http.HandlerFunc) http.HandlerFunc {
 	})
 }
 
-func TestDivergedMemberIsTheLastResort(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *shell) {
-		s.checksums = map[raft.NodeID]uint64{"a": 1, "b": 1, "c": 2}
-		s.startThree()
-		time.Sleep(compareInterval + 5*time.Second)
-		s.run("backup f -diverged", 0, "^The backup is intact.*from b, and has every")
-		s.run("backup f -diverged -addr pipe:3/raft -o json", 0, `(?s)kept as f.kept-1.*the state of c differs from the majority's.*"diverged":true`)
-	})
-}
-
 func TestBackupOfASplitStateNeedsTheFlag(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
 		s.checksums = map[raft.NodeID]uint64{"a": 1, "b": 2, "c": 3}

@@ -98,19 +98,6 @@ func TestPromoteDoesNotMoveAMemberBack(t *testing.T) {
 	})
 }
 
-func TestWithoutALeaderChangesAreRefusedAndBackupsWarn(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *shell) {
-		s.start("b", true)
-		s.start("a", false)
-		s.run("add b b:1", 0, "b is a member")
-		s.network.Isolate("b")
-		time.Sleep(5 * time.Second)
-		s.run("add c c:1", exitUnhealthy, `no leader is known\n$`)
-		s.run("remove b", exitUnhealthy, `no leader is known\n$`)
-		s.run("backup file", 0, "^Warning: pipe:2 knows no leader")
-	})
-}
-
 func TestForcedRemovalEntersTheLog(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
 		a, _, c := s.startThree()

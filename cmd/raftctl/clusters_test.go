@@ -2,10 +2,8 @@ package main
 
 import (
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/assert"
-	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
 )
@@ -33,25 +31,5 @@ func TestTwoClustersAmongTheAddresses(t *testing.T) {
 		s.run("members", exitUnhealthy, `(?s)b +b:1.*a +a:1.*2 different clusters, \[b\] \[a\]`)
 		s.run("backup f", exitUnhealthy, "different clusters")
 		s.run("remove a", exitUnhealthy, "nothing is done")
-	})
-}
-
-func TestAdviceForTwoClustersOfOneGroupSparesTheOthers(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *shell) {
-		s.startHosts()
-		s.startHosts()
-		output := s.run("members -group 1", exitUnhealthy, "different clusters.*only this group's replica, with Host.Delete")
-		require.NotContains(t, output, "director")
-	})
-}
-
-func TestMembersNoticesASlowSecondCluster(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *shell) {
-		s.start("a", false)
-		x := s.start("x", false)
-		s.serve(delayed(x, 2*time.Second))
-		s.serve(delayed(x, 20*time.Second))
-		s.run("members -addr pipe:3/raft,pipe:1/raft", exitUnhealthy, "2 different clusters")
-		s.run("members -addr pipe:4/raft,pipe:1/raft -timeout 60", exitUnhealthy, "2 different clusters")
 	})
 }

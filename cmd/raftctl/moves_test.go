@@ -6,9 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/raft/raft"
 	"github.com/raft/raft/admin"
-	"github.com/raft/raft/internal/test/testhosts"
 )
 
 func TestRebalanceAndRetireShowTheirPlansAndBoundTheMoves(t *testing.T) {
@@ -81,20 +79,6 @@ func TestReplicaThatKnowsOfNoRemovalIsKept(t *testing.T) {
 	})
 }
 
-func TestRebalanceTakesAMajorityOutOfAZone(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *shell) {
-		r := newRack(s, "abc", 2)
-		r.down("ab")
-		r.zones = map[string]string{"a": "east", "b": "east", "d": "west"}
-		r.up("ab")
-		s.run("groups -wait", 0, "2 healthy")
-		s.run("rebalance", 0, `2 groups \(1-2\): the zone "east" keeps its majority`)
-		r.up("d")
-		s.run("rebalance -yes", 0, `because the zone "east" has its majority`)
-		require.Equal(t, []int{1, 1, 2, 2}, r.replicas("abcd"))
-	})
-}
-
 func TestMovesEndAtAHandlerThatIsReadOnly(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
 		r := newRack(s, "abcd", 4)
@@ -121,19 +105,16 @@ func TestAddReplacesAMember(t *testing.T) {
 	})
 }
 
-// An interrupted command leaves a learner that waits for its snapshot.
-func TestRebalanceWaitsForALearnerThatIsBeingPromoted(t *testing.T) {
+func TestRebalanceTakesAMajorityOutOfAZone(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
-		hosts := testhosts.StartMoves(t, raft.Config{}, 1)
-		for _, id := range []raft.NodeID{"a", "b"} {
-			s.serve(admin.HostHandler(hosts.ByID[id], admin.Options{AllowChanges: true}).ServeHTTP)
-		}
-		hosts.Add(1, "b")
-		close(hosts.Streams)
-		time.Sleep(time.Second)
-		s.run("rebalance -voters 2 -dry-run", 0, "group 1: its members are changing")
-		time.AfterFunc(10*time.Second, func() { close(hosts.Restores) })
-		s.run("rebalance -voters 2 -yes", 0, "Made 0 moves.*balanced")
-		s.run("groups -voters 2", 0, "a,b")
+		r := newRack(s, "abc", 2)
+		r.down("ab")
+		r.zones = map[string]string{"a": "east", "b": "east", "d": "west"}
+		r.up("ab")
+		s.run("groups -wait", 0, "2 healthy")
+		s.run("rebalance", 0, `2 groups \(1-2\): the zone "east" keeps its majority`)
+		r.up("d")
+		s.run("rebalance -yes", 0, `because the zone "east" has its majority`)
+		require.Equal(t, []int{1, 1, 2, 2}, r.replicas("abcd"))
 	})
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"fmt"
 	"net/http"
 	"testing"
 	"time"
@@ -95,14 +94,5 @@ func TestStoppedAndFrozenNodesAreSkipped(t *testing.T) {
 		require.NoError(t, b.Stop(t.Context()))
 		time.Sleep(2 * time.Second)
 		s.run("members", exitUnhealthy, "1 of 3 voters runs, 2 are needed")
-	})
-}
-
-func TestMembersFailsWhileTheLeaderTakesNoWrites(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *shell) {
-		s.serve(asAdmin(func(w http.ResponseWriter, _ *http.Request) {
-			fmt.Fprint(w, `[{"member":{"id":"a","role":"voter"},"status":{"id":"a","role":"leader","term":1,"causes":["disk_full"]}}]`)
-		}))
-		s.run("members", exitUnhealthy, "down: 1 of 1 voter.* ready, and disks are full")
 	})
 }

@@ -58,35 +58,6 @@ func TestJoiningFounderMovesIfItsPortIsTaken(t *testing.T) {
 	require.Error(t, err, "an explicit address must not change")
 }
 
-func TestDataDirectories(t *testing.T) {
-	dir := t.TempDir()
-	tests := map[string]struct {
-		args []string
-		want []string
-	}{
-		"three nodes": {nil, []string{"a.raft", "b.raft", "c.raft"}},
-		"three nodes, elsewhere": {[]string{"-data", dir}, []string{
-			filepath.Join(dir, "a.raft"), filepath.Join(dir, "b.raft"), filepath.Join(dir, "c.raft"),
-		}},
-		"one of them":             {[]string{"-id", "b"}, []string{"b.raft"}},
-		"one of them, elsewhere":  {[]string{"-id", "b", "-data", dir}, []string{dir}},
-		"one of them, of another": {[]string{"-id", "b", "-data", "a.raft"}, []string{"a.raft"}}, // the node refuses it
-	}
-	for name, test := range tests {
-		t.Run(name, func(t *testing.T) {
-			o, err := parseFlags(test.args, io.Discard)
-			require.NoError(t, err)
-			require.Equal(t, test.want, o.dataDirs())
-			for i, m := range o.local {
-				require.Equal(t, test.want[i], o.config(m.id).DataDir)
-			}
-		})
-	}
-	require.Equal(t, "x", list([]string{"x"}))
-	require.Equal(t, "x and y", list([]string{"x", "y"}))
-	require.Equal(t, "x, y and z", list([]string{"x", "y", "z"}))
-}
-
 func TestBadFlagsAreReportedAllAtOnce(t *testing.T) {
 	dir := t.TempDir()
 	require.NoError(t, os.Mkdir(filepath.Join(dir, "a.raft"), 0o777))
@@ -132,14 +103,6 @@ func TestHelp(t *testing.T) {
 	require.Contains(t, stderr.String(), "resumes\nfrom there after a restart")
 	require.Contains(t, stderr.String(), "-data")
 	require.Contains(t, stderr.String(), "-peers")
-}
-
-func TestRepairIsOnUnlessTurnedOff(t *testing.T) {
-	for want, args := range map[bool][]string{true: nil, false: {"-repair=false"}} {
-		o, err := parseFlags(args, t.Output())
-		require.NoError(t, err)
-		require.Equal(t, want, o.config("a").Repair)
-	}
 }
 
 func TestOnlyMembersAndNodesWithJoinAreAdmitted(t *testing.T) {

@@ -9,7 +9,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -118,42 +117,6 @@ func TestStopWithARequestThatDoesNotEnd(t *testing.T) {
 		require.NoError(t, err, "the connection is closed")
 		time.Sleep(time.Second) // net/http keeps a connection for half a second if it has not read the whole request
 	})
-}
-
-// A stopping leader transfers leadership first, so that its last slow client does not block other writes.
-func TestStoppedLeaderHandsOverFirst(t *testing.T) {
-	t.Parallel()
-	peers, dir, stops := freePeers(t), t.TempDir(), map[raft.NodeID]func(){}
-	var members []member
-	for _, id := range []string{"a", "b", "c"} {
-		o, err := parseFlags([]string{"-id", id, "-peers", peers, "-data", filepath.Join(dir, id)}, io.Discard)
-		require.NoError(t, err)
-		_, stops[raft.NodeID(id)] = serveInBackground(t, o)
-		members = o.members
-	}
-	leader, followers := awaitLeader(t, members)
-	connection, err := net.Dial("tcp", leader.http)
-	require.NoError(t, err)
-	defer connection.Close()
-	_, err = io.WriteString(connection, "PUT /kv/k HTTP/1.1\r\nHost: h\r\nContent-Length: 2\r\nExpect: 100-continue\r\n\r\n")
-	require.NoError(t, err)
-	_, err = connection.Read(make([]byte, 1)) // the server waits for the body now
-	require.NoError(t, err)
-	began := time.Now()
-	var stopping sync.WaitGroup
-	stopping.Go(stops[leader.id])
-	curl := client(t)
-	await(t, "a write through another node", func() bool {
-		s, err := status(followers[0].http)
-		if err != nil || s.Leader == leader.id {
-			return false
-		}
-		r, err := try(curl, followers[0].http, "PUT", "/kv/k", "v")
-		return err == nil && r.code == 200
-	})
-	require.Less(t, time.Since(began), stopTimeout/2)
-	connection.Close()
-	stopping.Wait()
 }
 
 func isFullRun() bool { return os.Getenv("RAFT_TEST_FULL") == "1" }

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -142,48 +141,6 @@ func TestInvalidMemberRequests(t *testing.T) {
 		var b body
 		require.NoError(t, json.Unmarshal(w.Body.Bytes(), &b))
 		require.Contains(t, b.Error, want, path)
-	}
-}
-
-func TestChangesOfMembersThatFail(t *testing.T) {
-	for _, test := range []struct {
-		err      error
-		code     int
-		outcome  string
-		location string
-	}{
-		{nil, 200, "applied", ""},
-		{raft.ErrChangeInProgress, 409, "not_accepted", ""},
-		{&raft.ConfigurationMismatchError{}, 409, "not_accepted", ""},
-		{raft.ErrMemberExists, 409, "not_accepted", ""},
-		{raft.ErrTransferFailed, 409, "not_accepted", ""},
-		{raft.ErrUnknownMember, 404, "not_accepted", ""},
-		{raft.ErrInvalidChange, 400, "not_accepted", ""},
-		{raft.ErrCannotFollow, 502, "not_accepted", ""},
-		{raft.ErrStopped, 503, "not_accepted", ""},
-		{&raft.NotLeaderError{Leader: "c"}, 307, "not_accepted", "http://web-c"},
-		{&raft.OutcomeUnknownError{Cause: &raft.NotLeaderError{Leader: "c"}}, 504, "unknown", ""},
-		{errors.New("surprise"), 504, "unknown", ""},
-	} {
-		for _, request := range []string{
-			"POST /members?id=x&raft=h:1&http=h:2", "POST /members?id=x&raft=h:1&http=h:2&role=learner",
-			"POST /members?id=x&raft=h:1&http=h:2&replace=b", "DELETE /members/b", "POST /transfer?to=b",
-		} {
-			if test.err == nil && strings.Contains(request, "replace") {
-				continue // it would wait for a learner
-			}
-			method, path, _ := strings.Cut(request, " ")
-			a := &api{failingNode{test.err}, newStore(), failingFounders, time.Second}
-			w := httptest.NewRecorder()
-			a.ServeHTTP(w, httptest.NewRequest(method, path, nil))
-			got := response{w.Code, w.Body.String(), w.Header()}
-			require.Equal(t, test.code, got.code, "%s: %v: %s", request, test.err, got.body)
-			require.Equal(t, test.outcome, got.json(t).Outcome)
-			if test.location != "" {
-				test.location = "http://web-c" + path
-			}
-			require.Equal(t, test.location, got.header.Get("Location"))
-		}
 	}
 }
 

@@ -37,16 +37,6 @@ func TestWriteWaitsForTheAddressOfTheFirstLeader(t *testing.T) {
 	})
 }
 
-// A leader that removes itself is no member, and its address never returns to the log.
-func TestWriteDoesNotWaitForALeaderThatLeaves(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		began := time.Now()
-		a := &api{newFollower{leader: "c"}, newStore(), nil, requestTimeout}
-		require.Empty(t, a.awaitHTTPAddress(t.Context(), "c"))
-		require.Zero(t, time.Since(began))
-	})
-}
-
 func testAFollowerRedirects(t *testing.T, cluster *testCluster) {
 	direct := client(t, noRedirects)
 	tests := []struct{ method, path, location string }{

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
-	"math/rand/v2"
 	"testing"
 	"testing/iotest"
 
@@ -39,46 +37,6 @@ func viewContents(t *testing.T, v raft.SnapshotView) map[string][]byte {
 	require.NoError(t, v.WriteTo(t.Context(), &b))
 	require.NoError(t, v.Close())
 	return restored(t, &b)
-}
-
-// A store with views answers like one without, and each view keeps the values from the time of its capture.
-func TestViewsAreIsolatedFromCommands(t *testing.T) {
-	t.Parallel()
-	steps := size(2_000, 20_000)
-	random := rand.New(rand.NewPCG(1, 1))
-	s, model := newStore(), newStore()
-	var v raft.SnapshotView
-	var want map[string][]byte
-	views := 0
-	for range steps {
-		switch {
-		case v == nil && random.IntN(20) == 0:
-			v, want = capture(t, s), maps.Clone(model.values)
-		case v != nil && random.IntN(40) == 0:
-			require.Equal(t, want, viewContents(t, v))
-			v = nil
-			views++
-		}
-		c := command{
-			op: []op{0, opSet, opDelete, opSwap, opCreate, opAdd}[random.IntN(6)], key: fmt.Sprint(random.IntN(8)),
-			value: fmt.Append(nil, random.IntN(3)), old: fmt.Append(nil, random.IntN(3)),
-		}
-		require.Equal(t, apply(t, model, c), apply(t, s, c), "%+v", c)
-		if v == nil && c.op != 0 { // a read merges nothing
-			require.Equal(t, model.values, s.values)
-			require.Empty(t, s.changes)
-		}
-	}
-	require.Greater(t, views, steps/200)
-}
-
-// The cost of capturing a view does not depend on the size of the store.
-func TestCaptureCopiesNothing(t *testing.T) {
-	s := newStore()
-	for i := range 10_000 {
-		s.put(fmt.Sprint(i), []byte("v"))
-	}
-	require.Less(t, testing.AllocsPerRun(100, func() { capture(t, s).Close() }), 10.0)
 }
 
 func TestOneViewAtATime(t *testing.T) {

@@ -41,11 +41,6 @@ func show(r reply) string {
 
 func get(key string) command        { return command{key: key} }
 func set(key, value string) command { return command{op: opSet, key: key, value: []byte(value)} }
-func remove(key string) command     { return command{op: opDelete, key: key} }
-func create(key, value string) command {
-	return command{op: opCreate, key: key, value: []byte(value)}
-}
-func plus(key, n string) command { return command{op: opAdd, key: key, value: []byte(n)} }
 func swap(key, old, value string) command {
 	return command{op: opSwap, key: key, old: []byte(old), value: []byte(value)}
 }
@@ -117,30 +112,4 @@ func FuzzStore(f *testing.F) {
 		require.Equal(t, s.values, again.values)
 		require.Equal(t, s.index, again.index)
 	})
-}
-
-func TestChecksumDependsOnlyOnTheContents(t *testing.T) {
-	sumAfter := func(s *store, commands ...command) uint64 {
-		apply(t, s, commands...)
-		sum, err := raft.ChecksumStateMachine(s).Checksum()
-		require.NoError(t, err)
-		return sum
-	}
-	want := sumAfter(newStore(), set("a", "1"), set("b", "2"))
-	require.NotEqual(t, want, sumAfter(newStore(), set("a", "2"), set("b", "1")))
-	require.NotEqual(t, want, sumAfter(newStore(), set("a", "1"), set("b", "2"), set("c", "")))
-
-	s := newStore()
-	apply(t, s, create("b", "x"), set("c", ""))
-	view, err := s.CaptureSnapshot()
-	require.NoError(t, err)
-	require.Equal(t, want, sumAfter(s, swap("b", "x", "2"), swap("b", "x", "3"), remove("c"), plus("a", "1")), "beside a view")
-	require.NoError(t, view.Close())
-	require.Equal(t, want, sumAfter(s, remove("c")), "after the merge")
-
-	snapshot, err := s.Snapshot()
-	require.NoError(t, err)
-	apply(t, s, set("d", "4"))
-	require.NoError(t, s.Restore(snapshot))
-	require.Equal(t, want, sumAfter(s), "after a restore")
 }

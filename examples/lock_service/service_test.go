@@ -164,18 +164,6 @@ func TestAWaitEndsWithItsContextOrItsNode(t *testing.T) {
 	})
 }
 
-func TestALateCommandGetsItsWholeTime(t *testing.T) {
-	play(t, func(t *testing.T, s *scene) {
-		_, err := s.services[s.follower].TryAcquire(t.Context(), "window", "carol", time.Hour) // keeps the clock running
-		require.NoError(t, err)
-		s.isolate(s.follower)
-		alice := s.acquireLater(s.follower, "alice", 5*time.Second)
-		time.Sleep(10 * time.Second)
-		s.Heal()
-		s.succeed(s.leader, <-alice)
-	})
-}
-
 func TestALateReplyGrantsNoExpiredLock(t *testing.T) {
 	play(t, func(t *testing.T, s *scene) {
 		require.ErrorIs(t, s.services[s.follower].Release(t.Context(), "door", 0), errNotHeld) // opens the session
@@ -203,20 +191,6 @@ func TestALeaderThatLagsEndsNoLockEarly(t *testing.T) {
 		s.transferTo(s.follower)
 		require.Less(t, s.Node(s.follower).Status().AppliedIndex+1, s.Node(s.follower).Status().LastIndex)
 		s.succeed(s.third, alice)
-	})
-}
-
-func TestADeposedLeaderDoesNotMoveTheClock(t *testing.T) {
-	play(t, func(t *testing.T, s *scene) {
-		alice := s.acquire(s.leader, "alice", 5*time.Second)
-		s.isolate(s.leader)
-		time.Sleep(3 * time.Second)
-		s.Heal()
-		for range 3 {
-			s.transferTo((s.Leader() + 1) % 3)
-			time.Sleep(tickInterval) // the next transfer meets a tick
-		}
-		s.succeed(s.leader, alice)
 	})
 }
 

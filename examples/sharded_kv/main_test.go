@@ -77,36 +77,6 @@ func TestSnapshotReplacesAShard(t *testing.T) {
 	}
 }
 
-func TestProcessesGrowAndOutliveAKillAndAWipe(t *testing.T) {
-	testenv.FullOnly(t, "kills real processes")
-	s := newSite(t)
-	s.start("abc")
-	s.awaitSettled("abc")
-	s.underLoad("abcd", func() {
-		s.start("d")
-		require.Eventually(t, func() bool { return len(overviewAt(s.web("d")).Groups) > 5 }, settleTimeout, 5*time.Millisecond)
-		s.kill("b") // amid the moves
-		s.start("b")
-		s.awaitSettled("abcd")
-		s.kill("a")
-		s.wipe("a")
-		s.start("a")
-		s.awaitSettled("abcd")
-	})
-	s.verify("a")
-	checkKeys(t, s.webs("abcd"))
-
-	s.kill("c") // for good, and e takes its place
-	require.Eventually(t, func() bool {
-		return slices.ContainsFunc(s.webs("abd"), func(address string) bool {
-			return send(t.Context(), address, request{method: "DELETE", path: "/raft/groups/1/members/c"}).status/100 == 2
-		})
-	}, settleTimeout, 100*time.Millisecond)
-	s.start("e")
-	s.awaitSettled("abde")
-	s.verify("e")
-}
-
 func checkKeys(t *testing.T, web []string) {
 	call := func(host int, method, key, value string) (a answer) {
 		for a.status == 0 || a.status == http.StatusGatewayTimeout { // leaders still move

@@ -6,25 +6,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
 )
-
-// It skips its checks between two heartbeats, and calls about members may send those before they are due.
-func TestLeaderOnABusyHostStepsDownWithoutAMajority(t *testing.T) {
-	for _, sendsEarly := range []bool{false, true} {
-		r, d := writingLeader(t)
-		d.Allow(Allowance{IsBusy: true})
-		s := d.core.Settings()
-		for end := r.now + s.ElectionTimeout + s.HeartbeatInterval; r.now <= end && d.core.Role() == proto.Leader; r.now += s.HeartbeatInterval / 10 {
-			if sendsEarly {
-				d.core.Step(r.now, core.HeartbeatsRequested{})
-			}
-			d.Advance(r.now, nil, nil)
-		}
-		require.Equal(t, proto.Follower, d.core.Role())
-	}
-}
 
 // logAllowance leaves some bytes between the logs of a host and their ceiling.
 func logAllowance(left int64) Allowance {

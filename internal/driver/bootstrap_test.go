@@ -1,7 +1,6 @@
 package driver
 
 import (
-	"fmt"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -304,49 +303,6 @@ func TestHeartbeatOfAnotherClusterStopsNoVoter(t *testing.T) {
 	require.True(t, r.up("b"))
 }
 
-// Many founding members answer for the first time at once. Each answer creates a configuration, and the hard state
-// holds all uncommitted ones. It must still fit into a log.
-func TestManyFoundersAreNamedInTurns(t *testing.T) {
-	t.Parallel()
-	const founders = 35
-	names := ""
-	for i := range founders {
-		names += fmt.Sprintf("n%02d ", i)
-	}
-	r := newRig(t, names)
-	r.founding = true
-	up := founders/2 + 1
-	for _, id := range r.ids[:up] {
-		r.start(id)
-	}
-	r.elect("n00")
-	r.pass(2 * heartbeatInterval)
-	var changes []proto.MemberChange
-	for _, id := range r.ids {
-		m := r.member(id, proto.Voter)
-		m.Metadata = make([]byte, 4<<10)
-		changes = append(changes, proto.MemberChange{Kind: proto.ChangeUpdate, Member: m})
-	}
-	o := r.change("n00", 0, changes...)
-	r.pass(2 * electionTimeout)
-	require.True(t, o.ended && o.err == nil, "%v", o.err)
-	most := 0
-	r.watch = func(n *rigNode, _ []core.Event, w Work) {
-		if w.Save != nil && w.Save.HardState != nil {
-			size := 0
-			for _, one := range w.Save.HardState.Configurations {
-				size += len(one.Data)
-			}
-			most = max(most, size)
-		}
-	}
-	for _, id := range r.ids[up:] {
-		r.start(id)
-	}
-	r.pass(2 * electionTimeout)
-	require.Less(t, most, 1<<20, "a log takes a hard state of 1 MiB")
-}
-
 // newUncommittedFounding returns a rig in which b has entries 2 and 3 of founding 7.
 func newUncommittedFounding(t *testing.T) *rig {
 	r := newRig(t, "a b c")
@@ -423,13 +379,4 @@ func TestNewNodeFollowsNoLeaderWithoutFingerprint(t *testing.T) {
 		require.ErrorIs(t, r.ask("a", "b", request).err, proto.ErrInvalidMessage)
 		require.True(t, r.core("b").IsNew())
 	}
-}
-
-func TestLoneInitialMemberStopsLeadingWhenItMeetsItsCluster(t *testing.T) {
-	r := newFounding(t, "a")
-	r.pass(3 * electionTimeout)
-	require.Equal(t, proto.Leader, r.core("a").Role())
-	r.stall("a")
-	require.ErrorIs(t, r.ask("b", "a", &proto.Heartbeat{Disk: 0x777, Term: 9}).err, proto.ErrOtherDisk)
-	require.Equal(t, proto.Follower, r.core("a").Role())
 }

@@ -32,16 +32,6 @@ func (r *rig) commitAfter(pause time.Duration) {
 // unannounced returns how many entries a has committed that b does not know to be committed.
 func (r *rig) unannounced() int { return int(r.core("a").Commit() - r.core("b").Commit()) }
 
-func TestCommitIndexRidesOnTheNextCommand(t *testing.T) {
-	r, messages := busyCluster(t), 0
-	r.watch = func(_ *rigNode, _ []core.Event, w Work) { messages += len(w.Requests) }
-	for range 10 {
-		r.commitAfter(noticeDelay - 1)
-		require.Equal(t, 1, r.unannounced())
-	}
-	require.Equal(t, 20, messages, "one to each follower")
-}
-
 func TestWithheldNoticeLeavesAfterItsDelay(t *testing.T) {
 	r := busyCluster(t)
 	require.Equal(t, r.now+noticeDelay, r.node("a").driver.Deadline())

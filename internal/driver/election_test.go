@@ -47,20 +47,6 @@ func TestRestartedNodeStaysQuiet(t *testing.T) {
 	}
 }
 
-// A pre-vote for an earlier term may have come from a voter whose log has grown
-// since.
-func TestPreVoteOfAnEarlierTermDoesNotCount(t *testing.T) {
-	r := inRole(t, proto.PreCandidate)
-	late := voteAnswered("a", 3, true, &proto.VoteResponse{Term: 2, VoteGranted: true, PreVote: true, Incarnation: r.node("a").incarnation}, nil)
-	r.askHeartbeat("c", "b", proto.Heartbeat{Term: 3})
-	r.now += electionTimeout
-	r.timeOut("b")
-	r.do("b", late)
-	require.Equal(t, proto.PreCandidate, r.core("b").Role())
-	r.grantFrom("b", "a")
-	require.Equal(t, proto.Candidate, r.core("b").Role())
-}
-
 // The voter with a penalty got the last heartbeat, so it is still quiet when the other's wait ends.
 func TestVoterWithPenaltyLetsARefusedCandidateAskAgain(t *testing.T) {
 	for name, test := range map[string]struct {

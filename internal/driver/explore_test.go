@@ -76,11 +76,9 @@ type explorer struct {
 	trials *electionTrials // nil: elections are not tried
 
 	// For tests of the explorer.
-	fault   fault
-	skip    []string                        // properties that are not checked
-	plain   bool                            // worlds of other names are other worlds
-	twins   map[*exploredNode]*exploredNode // another node of equal hash, if set
-	dropped map[arriving]bool               // messages that were removed, if set
+	fault fault
+	skip  []string                        // properties that are not checked
+	twins map[*exploredNode]*exploredNode // another node of equal hash, if set
 
 	members       map[uint64]*exploredNode
 	messages      []*envelope // by number
@@ -260,7 +258,7 @@ func (x *explorer) follow(w *world, node int, c choice) {
 
 func (x *explorer) visit(w world, from trail) {
 	key := w.sums.least()
-	if x.plain || x.wipes+len(x.changes) > 0 { // these tell the nodes apart
+	if x.wipes+len(x.changes) > 0 { // these tell the nodes apart
 		key = w.sums[0]
 	}
 	if _, ok := x.seen[key]; ok {
@@ -314,26 +312,11 @@ func (x *explorer) unknown(w *world, sent []*envelope) []*envelope {
 	var fresh []*envelope
 	for _, l := range sent {
 		_, known := slices.BinarySearch(w.messages, l.number)
-		if !known && !x.drop(l, w.members[l.to]) {
+		if !known && !l.isObsolete(w.members[l.to]) {
 			fresh = append(fresh, l)
 		}
 	}
 	return fresh
-}
-
-// arriving is a message and the state of its receiver.
-type arriving struct {
-	member *exploredNode
-	letter *envelope
-}
-
-// drop reports whether a message is to be dropped.
-func (x *explorer) drop(l *envelope, m *exploredNode) bool {
-	drop := l.isObsolete(m)
-	if drop && x.dropped != nil {
-		x.dropped[arriving{m, l}] = true
-	}
-	return drop
 }
 
 // updateMessages adds the messages that a node has sent, and drops those to it that have become obsolete.
@@ -345,7 +328,7 @@ func (x *explorer) updateMessages(w *world, node int, before *exploredNode, sent
 	}
 	letters := make([]int32, 0, len(w.messages)+len(sent))
 	for _, number := range w.messages {
-		if l := x.messages[number]; !stands && l.to == node && x.drop(l, w.members[node]) {
+		if l := x.messages[number]; !stands && l.to == node && l.isObsolete(w.members[node]) {
 			w.sums.replace(&l.sums, &sums{})
 		} else {
 			letters = append(letters, number)

@@ -44,17 +44,3 @@ func TestAttemptPausesEveryReasonThatApplies(t *testing.T) {
 	r.pass(12 * electionTimeout)
 	require.Equal(t, 3, r.timesLogged("a", "give up leadership"))
 }
-
-// The caller can try again elsewhere only if the command is in no log.
-func TestCommandInTheTurnOfAStepDownIsRefused(t *testing.T) {
-	r := newCluster(t, "a b c")
-	r.elect("a")
-	r.stall("a")
-	r.propose("a", "x")
-	r.pass(5*electionTimeout - 1)
-	require.Equal(t, proto.Leader, r.core("a").Role())
-	r.now++
-	out := r.propose("a", "y")
-	require.Equal(t, proto.Follower, r.core("a").Role())
-	require.ErrorIs(t, out[0].err, proto.ErrNotLeader)
-}

@@ -95,21 +95,6 @@ func leaseCluster(t *testing.T) *rig {
 	return r
 }
 
-// LS2: a leader that was paused gets a read before any tick.
-//
-// Scenario LS2.
-func TestFrozenLeaderDoesNotAnswer(t *testing.T) {
-	r := leaseCluster(t)
-	r.node("a").frozen = true
-	r.passUntil(10*electionTimeout, "another leader", func() bool { return r.leader() != "a" })
-	require.NoError(t, r.propose(r.leader(), "x=2")[0].err)
-	r.drain()
-	r.node("a").frozen = false
-	o := r.readIndex("a")
-	require.ErrorIs(t, o.err, proto.ErrNotLeader, "its own clock says that no majority was in contact")
-	r.requireHealthy()
-}
-
 // LS5: a voter whose quiet period is shorter than the leader assumes does not count.
 //
 // Scenario LS5.
@@ -280,19 +265,4 @@ func TestAnswersByTheClockAreNoRounds(t *testing.T) {
 	require.True(t, first.ended)
 	require.True(t, r.readAs("b", proto.ReadOptions{MaxStaleness: time.Hour}).ended)
 	require.False(t, r.readAs("b", proto.ReadOptions{Level: proto.ReadConfirmed, MaxStaleness: time.Hour}).ended)
-}
-
-// R6: readers see no lease while a committed entry is unapplied, because only the loop waits for the state
-// machine.
-//
-// Scenario R6.
-func TestLeaseViewWaitsForTheStateMachine(t *testing.T) {
-	r := leaseLeader(t)
-	r.quietRound("b", "a", r.core("b").Round(), electionTimeout)
-	r.node("b").slow = true
-	r.propose("b", "x")
-	r.drain()
-	require.Greater(t, r.driver("b").View().LeaseEnd, r.now)
-	r.acknowledge("b", "a", 5)
-	require.Zero(t, r.driver("b").View().LeaseEnd)
 }

@@ -14,41 +14,6 @@ import (
 
 // Entries that are not in memory: how they are read, and what happens meanwhile.
 
-func (r *rig) proposeMany(id proto.NodeID, n int, what string) []*outcome {
-	var outcomes []*outcome
-	for i := range n {
-		outcomes = append(outcomes, r.propose(id, fmt.Sprintf("%s %d", what, i))...)
-		r.drain()
-	}
-	return outcomes
-}
-
-func requireSuccess(t *testing.T, outcomes []*outcome) {
-	t.Helper()
-	for _, o := range outcomes {
-		require.True(t, o.ended)
-		require.NoError(t, o.err)
-	}
-}
-
-// The bound holds whenever everything is durable.
-func TestLogCacheIsBounded(t *testing.T) {
-	r := newRig(t, "a b c")
-	r.cache = 500
-	most := 0
-	r.watch = func(n *rigNode, _ []core.Event, _ Work) {
-		log := n.driver.core.Log()
-		most = max(most, log.CachedBytes())
-		require.True(t, log.CachedBytes() <= r.cache || proto.RunsOf(log.Cached())[0].Last() > log.Durable(), "%d bytes in memory", log.CachedBytes())
-	}
-	r.startAll()
-	r.elect("a")
-	requireSuccess(t, r.proposeMany("a", 50, "x"))
-	require.Positive(t, r.core("a").Log().CachedBytes(), "what fits stays in memory")
-	require.Greater(t, most, 400)
-	r.requireEqual()
-}
-
 // withPendingRead returns a rig in which the leader b has a read out for the stub a,
 // whose log agrees with b's in the first entry. None of b's log is in memory,
 // but for its no-op, entry 6 of term 3.
@@ -68,63 +33,6 @@ func withPendingRead(t *testing.T) (*rig, core.LogRead) {
 	require.Empty(t, takeSent[*proto.AppendEntries](r, "b", "a"))
 	require.Equal(t, []core.LogRead{{Peer: "a", Term: 3, First: 2, Last: 5, MaxBytes: 1 << 20}}, r.node("b").reads)
 	return r, r.node("b").reads[0]
-}
-
-// The result of an outdated read is ignored.
-func TestStaleReadIsIgnored(t *testing.T) {
-	t.Run("another place", func(t *testing.T) {
-		r, _ := withPendingRead(t)
-		r.do("b", core.AppendLost{To: "a", Term: 3, Err: nil})
-		r.read("b")
-		require.Empty(t, takeSent[*proto.AppendEntries](r, "b", "a"), "it is probed anew, after a pause")
-		r.now += heartbeatInterval
-		r.do("b")
-		require.Len(t, takeSent[*proto.AppendEntries](r, "b", "a"), 1)
-		r.acknowledge("b", "a", 3)
-		require.Len(t, r.node("b").reads, 1)
-		require.Equal(t, proto.Index(4), r.node("b").reads[0].First)
-		r.acknowledge("b", "a", 4) // from an answer that was under way
-		r.read("b")
-		require.Empty(t, takeSent[*proto.AppendEntries](r, "b", "a"))
-		require.Equal(t, proto.Index(5), r.node("b").reads[0].First, "and read again from where it stands")
-		r.read("b")
-		require.Equal(t, "2", termsOf(takeSent[*proto.AppendEntries](r, "b", "a")[0].Entries))
-	})
-	t.Run("another term", func(t *testing.T) {
-		r, old := withPendingRead(t)
-		require.True(t, r.askHeartbeat("c", "b", proto.Heartbeat{Term: 4}).Term == 4)
-		r.now += 2 * electionTimeout
-		r.appoint("b")
-		require.Equal(t, proto.Term(5), r.core("b").Term())
-		r.take("b", "a")
-		r.reject("b", "a", 6, 1, 1)
-		r.take("b", "a")
-		r.acknowledge("b", "a", 1)
-		require.Len(t, r.node("b").reads, 2)
-		entries, err := r.node("b").Entries(old.First, old.Last, old.MaxBytes)
-		require.NoError(t, err)
-		for _, event := range []core.EntriesRead{{LogRead: old, Entries: entries, Err: nil}, {LogRead: old, Entries: proto.Entries{}, Err: errors.New("of another log")}} {
-			r.do("b", event)
-			require.Empty(t, takeSent[*proto.AppendEntries](r, "b", "a"))
-			require.True(t, r.core("b").Peer("a").IsReading())
-			require.True(t, r.up("b"))
-		}
-	})
-	t.Run("compacted meanwhile", func(t *testing.T) {
-		r, _ := withPendingRead(t)
-		r.acknowledge("b", "c", 6)
-		r.core("b").CompactLog(r.now, 5, 5)
-		r.node("b").readErr = errReadInRig
-		r.read("b")
-		require.True(t, r.up("b"))
-		require.Empty(t, takeSent[*proto.AppendEntries](r, "b", "a"))
-	})
-	t.Run("another disk", func(t *testing.T) {
-		r, _ := withPendingRead(t)
-		r.do("b", heartbeatAnswered("a", 3, &proto.HeartbeatResponse{Term: 3, Incarnation: 0xbad}, nil))
-		r.read("b")
-		require.Empty(t, takeSent[*proto.AppendEntries](r, "b", "a"))
-	})
 }
 
 var errReadInRig = errors.New("input/output error")

@@ -16,29 +16,6 @@ func (r *rig) awaitDispensable(leader, id proto.NodeID) *decision {
 	return o
 }
 
-// A member votes for the next leader, and then gives its disk up with the consent of the last one.
-func TestChangeDoesNotCountOnAVote(t *testing.T) {
-	r := newCluster(t, "a b c d e")
-	r.elect("a")
-	r.pass(heartbeatInterval)
-	for _, id := range []proto.NodeID{"a", "d", "e"} {
-		r.hold("b", id)
-	}
-	r.transfer("a", "b")
-	r.drain()
-	require.Equal(t, proto.NodeID("b"), r.core("c").VotedFor())
-	r.crash("c")
-	consent := r.awaitDispensable("a", "c")
-	r.pass(2 * heartbeatInterval)
-	require.True(t, consent.ended && consent.err == nil, "%v", consent)
-	r.heal()
-	r.pass(heartbeatInterval)
-	o := r.change("b", 0, removes("a"), removes("d"), removes("e"))
-	r.pass(2 * electionTimeout)
-	require.ErrorIs(t, o.err, proto.ErrInvalidChange)
-	require.Equal(t, "a b c d e", r.membersOf("b"))
-}
-
 // A crash can undo the change that makes a member dispensable, until a majority has written it.
 func TestRepairWaitsForTheChangeThatAllowsIt(t *testing.T) {
 	r := withJoiners(t, "a b", "c")

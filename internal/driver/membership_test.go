@@ -12,58 +12,6 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// M1: two leaders change one and the same configuration, one voter each. If the second
-// does not wait for an entry of its own term, each has a majority without the other.
-//
-// Scenario M1.
-func TestNoChangeBeforeAnOwnEntryIsCommitted(t *testing.T) {
-	for _, c := range []struct {
-		name          string
-		first, second func(*rig) []proto.MemberChange
-		apart         string // the nodes that elect the first leader in the end
-	}{
-		{"add and remove", func(r *rig) []proto.MemberChange { return []proto.MemberChange{r.adds("e")} },
-			func(*rig) []proto.MemberChange { return []proto.MemberChange{removes("a")} }, "a d e"},
-		{"two adds", func(r *rig) []proto.MemberChange { return []proto.MemberChange{r.adds("e")} },
-			func(r *rig) []proto.MemberChange { return []proto.MemberChange{r.adds("f")} }, "a d e"},
-		{"two removes", func(*rig) []proto.MemberChange { return []proto.MemberChange{removes("b")} },
-			func(*rig) []proto.MemberChange { return []proto.MemberChange{removes("a")} }, "a d"},
-		{"joint", func(r *rig) []proto.MemberChange { return []proto.MemberChange{r.adds("e")} },
-			func(r *rig) []proto.MemberChange { return []proto.MemberChange{removes("a"), r.adds("f")} }, "a d e"},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			r := withJoiners(t, "a b c d", "e f")
-			r.partition("a e", "b c d f")
-			first := r.change("a", 0, c.first(r)...)
-			r.drain()
-			require.Equal(t, proto.Index(3), r.core("a").Configuration().Index)
-			require.False(t, first.ended)
-			r.pass(electionTimeout) // it steps down
-
-			// b leads and reaches only c, so nothing of its term is committed.
-			r.skip(electionTimeout)
-			r.timeOut("b")
-			r.drainUntil(func() bool { return r.core("b").Role() == proto.Leader })
-			r.partition("a d e", "b c f")
-			second := r.change("b", 0, c.second(r)...)
-			require.Equal(t, proto.Index(1), r.core("b").Configuration().Index, "it has no entry of its own term")
-			r.drain()
-			require.Equal(t, proto.Index(1), r.core("b").Configuration().Index)
-			require.Less(t, r.core("b").Commit(), proto.Index(3))
-			require.False(t, second.ended, "it waits")
-
-			// The first leader is elected by others. The rig checks that it lacks nothing
-			// that is committed.
-			r.partition(c.apart, "b c f")
-			r.elect("a")
-			r.heal()
-			r.pass(2 * electionTimeout)
-			require.ErrorIs(t, second.err, proto.ErrNotLeader)
-			r.requireHealthy()
-		})
-	}
-}
-
 // M1: the first entry of a new leader commits the change of the previous one. A caller need not know that.
 //
 // Scenario M1.

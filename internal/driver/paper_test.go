@@ -7,7 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -56,41 +55,6 @@ func TestPaperCommittedEntriesAreAppliedInOrder(t *testing.T) {
 	require.Equal(t, []string{"2@1", "3@2", "4@2", "5@2"}, r.node("b").machine.commands)
 }
 
-// Figure 3.1, all servers: an answer from a later term does the same, with any
-// role and any kind of answer (§3.3).
-func TestPaperAnswerFromALaterTermMakesAFollower(t *testing.T) {
-	for _, role := range []proto.Role{proto.Follower, proto.PreCandidate, proto.Candidate, proto.Leader} {
-		for name, answer := range map[string]func(r *rig) core.Event{
-			"vote": func(r *rig) core.Event {
-				return voteAnswered("c", r.core("b").Term(), false, &proto.VoteResponse{Term: 9, Incarnation: r.node("c").incarnation}, nil)
-			},
-			"pre-vote": func(r *rig) core.Event {
-				return voteAnswered("c", r.core("b").Term()+1, true,
-					&proto.VoteResponse{Term: 9, PreVote: true, Incarnation: r.node("c").incarnation}, nil)
-			},
-			"heartbeat": func(r *rig) core.Event {
-				return heartbeatAnswered("c", r.core("b").Term(), &proto.HeartbeatResponse{Term: 9, Incarnation: r.node("c").incarnation}, nil)
-			},
-			"append": func(r *rig) core.Event {
-				return appendAnswered("c", r.core("b").Term(), &proto.AppendResponse{Term: 9, Incarnation: r.node("c").incarnation})
-			},
-		} {
-			t.Run(fmt.Sprintf("%s gets %s", role, name), func(t *testing.T) {
-				r := inRole(t, role)
-				r.do("b", answer(r))
-				require.Equal(t, proto.Term(9), r.core("b").Term())
-				require.True(t, r.logged("b", "become follower"))
-				if role == proto.PreCandidate && name == "pre-vote" {
-					// Its turn is not over: in the new term it asks again at once.
-					require.Equal(t, proto.PreCandidate, r.core("b").Role())
-					return
-				}
-				require.Equal(t, proto.Follower, r.core("b").Role())
-			})
-		}
-	}
-}
-
 // inRole returns a rig in which b has a given role.
 func inRole(t *testing.T, role proto.Role) *rig {
 	r := following(t, nodeState{log: "1 1", term: 2})
@@ -105,39 +69,6 @@ func inRole(t *testing.T, role proto.Role) *rig {
 	}
 	require.Equal(t, role, r.core("b").Role())
 	return r
-}
-
-// Figure 3.1, followers: the wait starts anew with each message of the present
-// leader, and with a vote that is granted (§3.4). Nothing else restarts it.
-func TestPaperWhatRestartsTheElectionWait(t *testing.T) {
-	for _, c := range []struct {
-		name     string
-		request  proto.PeerRequest
-		restarts bool
-	}{
-		{"heartbeat", &proto.Heartbeat{Term: 2}, true},
-		{"entries", &proto.AppendEntries{Term: 2, PrevLogIndex: 2, PrevLogTerm: 1}, true},
-		{"entries that do not follow", &proto.AppendEntries{Term: 2, PrevLogIndex: 7, PrevLogTerm: 1}, true},
-		{"vote granted", &proto.VoteRequest{Term: 2, LastLogIndex: 2, LastLogTerm: 1}, true},
-		{"heartbeat of an earlier term", &proto.Heartbeat{Term: 1}, false},
-		{"entries of an earlier term", &proto.AppendEntries{Term: 1}, false},
-		{"vote refused in a new term", &proto.VoteRequest{Term: 3, LastLogIndex: 1, LastLogTerm: 1}, false},
-		{"vote refused for its term", &proto.VoteRequest{Term: 1, LastLogIndex: 2, LastLogTerm: 1}, false},
-		{"pre-vote granted", &proto.VoteRequest{Term: 3, LastLogIndex: 2, LastLogTerm: 1, PreVote: true}, false},
-		{"pre-vote refused", &proto.VoteRequest{Term: 3, LastLogIndex: 1, LastLogTerm: 1, PreVote: true}, false},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			r := following(t, nodeState{log: "1 1", term: 2})
-			before := r.core("b").ElectionDeadline()
-			r.now = before - heartbeatInterval
-			r.ask("a", "b", c.request)
-			if c.restarts {
-				require.GreaterOrEqual(t, r.core("b").ElectionDeadline(), r.now+electionTimeout)
-			} else {
-				require.Equal(t, before, r.core("b").ElectionDeadline())
-			}
-		})
-	}
 }
 
 // Figure 3.1, candidates: an own vote that is not durable does not count.

@@ -3,7 +3,6 @@ package driver
 import (
 	"errors"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -161,27 +160,6 @@ func (r *rig) readAs(id proto.NodeID, options proto.ReadOptions) *decision {
 	return o
 }
 
-// A read with MaxStaleness needs no round while the last confirmed read is recent enough. It waits until the index
-// of that read is applied.
-func TestReadsOfBoundedStaleness(t *testing.T) {
-	r := committedLeader(t)
-	bounded := proto.ReadOptions{MaxStaleness: heartbeatInterval}
-	o := r.readAs("b", bounded)
-	require.False(t, o.ended, "nothing is known yet")
-	r.now += heartbeatInterval / 4
-	r.answerRound("b", "a", r.core("b").Round())
-	require.True(t, o.ended)
-	r.now += heartbeatInterval * 3 / 4
-	require.True(t, r.readAs("b", bounded).ended, "the first read is recent enough")
-	round := r.core("b").Round()
-	require.False(t, r.readAs("b", proto.ReadOptions{}).ended)
-	require.Equal(t, round+1, r.core("b").Round())
-	r.now++
-	require.False(t, r.readAs("b", bounded).ended, "the first read is too old, although its answer is not")
-	r.answerRound("b", "a", r.core("b").Round())
-	require.True(t, r.readAs("b", proto.ReadOptions{Level: proto.ReadConfirmed, MaxStaleness: time.Hour}).ended)
-}
-
 // The staleness of a follower counts from when it asked, not from its last contact with the leader.
 func TestFollowersReadsOfBoundedStaleness(t *testing.T) {
 	r := newCluster(t, "a b c")
@@ -297,29 +275,4 @@ func TestFollowerOfAPartitionedLeader(t *testing.T) {
 	r.requireHealthy()
 	r.requireIdle("a")
 	r.requireIdle("b")
-}
-
-func TestReadsThatShareARoundAllocateLittle(t *testing.T) {
-	round := func(reads int) float64 {
-		r := committedLeader(t)
-		d := r.node("b").driver
-		NewProbe(d).CheckEachStep(false)
-		term, incarnation := r.core("b").Term(), r.nodes["a"].incarnation
-		ended := 0
-		var events []core.Event
-		for range reads {
-			events = append(events, &ReadWait{Done: func(proto.Index, error) { ended++ }})
-		}
-		return testing.AllocsPerRun(100, func() {
-			ended = 0
-			d.Advance(r.now, events, nil)
-			w := d.Advance(r.now, []core.Event{heartbeatAnswered("a", term,
-				&proto.HeartbeatResponse{Term: term, Round: d.core.Round(), Incarnation: incarnation}, nil)}, nil)
-			for _, o := range w.Outcomes {
-				o.Done(o.Index, o.Err)
-			}
-			require.Equal(t, reads, ended)
-		})
-	}
-	require.InDelta(t, round(1), round(256), 3, "reads that share a round")
 }

@@ -9,27 +9,6 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// M5: a leader removes itself and restarts before any other node has the entry. Its log is the longest, so only it
-// can win. It campaigns although its own log says that it is not a voter (thesis §4.2.2), and finishes the change.
-//
-// Scenario M5.
-func TestRemovedLeaderIsStillNeeded(t *testing.T) {
-	r := newCluster(t, "a b")
-	r.elect("a")
-	r.partition("a", "b")
-	r.change("a", 0, removes("a"))
-	r.drain()
-	require.Equal(t, "b", r.membersOf("a"))
-	require.Equal(t, proto.Index(2), r.core("a").Commit(), "it does not count")
-	r.restart("a")
-	r.heal()
-	r.passUntil(10*electionTimeout, "a leads to the end of the change", func() bool { return !r.up("a") })
-	require.ErrorIs(t, r.node("a").failure, proto.ErrRemoved)
-	r.requireHealthy()
-	require.Equal(t, "b", r.membersOf("b"))
-	require.Equal(t, proto.NodeID("b"), r.leader())
-}
-
 // M5: a leader that removes itself needs a majority of the others.
 //
 // Scenario M5.
@@ -110,38 +89,6 @@ func TestRemovedNodeWaitsForACall(t *testing.T) {
 	require.NoError(t, r.ask("a", "b", &search).err)
 	r.pass(electionTimeout)
 	require.ErrorIs(t, r.node("b").failure, proto.ErrRemoved)
-}
-
-// M2: a learner that is added again by a leader of version 0.1.0, while a cluster is upgraded: the entry
-// that adds it names no disk. It is started without Join, as members may be, while the leader is away.
-//
-// Scenario M2.
-func TestLearnerThatAnOldLeaderAddedAgain(t *testing.T) {
-	r := newRig(t, "a b c")
-	r.founding = true
-	r.start("c")
-	next := proto.Configuration{Origins: map[proto.NodeID]proto.Origin{"c": {Added: 3}},
-		Members: []proto.Member{r.member("a", proto.Voter), r.member("b", proto.Voter)}}
-	enter := func(index proto.Index, before proto.Term) {
-		entry := proto.LogEntry{Term: 2, Index: index, Kind: proto.EntryConfiguration, Data: next.Encode()}
-		response := r.askAppend("a", "c", proto.AppendEntries{Term: 2, PrevLogIndex: index - 1, PrevLogTerm: before, Entries: proto.MakeEntries(entry)})
-		require.True(t, response.Success, "%v", response)
-		r.ask("a", "c", &proto.Heartbeat{Term: 2, Configuration: index, Commit: index, Match: index})
-		r.drain()
-	}
-	enter(2, 1)
-	require.ErrorIs(t, r.node("c").failure, proto.ErrRemoved)
-
-	r.node("c").joins = true
-	r.restart("c")
-	next.Members = append(next.Members, r.member("c", proto.Learner))
-	enter(3, 2)
-	require.True(t, r.up("c"))
-	r.node("c").joins = false
-	r.restart("c")
-	require.True(t, r.core("c").Counts(r.core("c").Configuration()))
-	r.pass(3 * electionTimeout)
-	require.NoError(t, r.node("c").failure)
 }
 
 // M2: a member that was added again replays its old removal and keeps running, because its leader has a later

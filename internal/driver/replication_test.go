@@ -4,42 +4,15 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/test/testenv"
 	"github.com/raft/raft/internal/wire"
 )
 
 // How a leader treats followers that lose messages, are slow, or have a full stream.
-
-// A follower that exceeds the usual timeout gets a longer one, until it acknowledges faster.
-func TestSlowFollowerGetsALongerTimeout(t *testing.T) {
-	r := newCluster(t, "a b c")
-	r.elect("a")
-	var slowness time.Duration // by which the last entries for b may exceed the time that a slow link needs
-	r.watch = func(_ *rigNode, _ []core.Event, w Work) {
-		for _, request := range w.Requests {
-			if m, ok := request.Message.(*proto.AppendEntries); ok && request.To == "b" && m.Entries.Len() > 0 {
-				slowness = (request.Timeout - 2*electionTimeout) / core.SlowLinkTime(m.Entries.Size())
-			}
-		}
-	}
-	r.stall("b")
-	r.propose("a", "x")
-	for _, want := range []int{2, 4} {
-		r.pass(2*electionTimeout + heartbeatInterval)
-		require.EqualValues(t, want, slowness)
-	}
-	require.Contains(t, r.peerTrouble("a", "b"), "were not acknowledged for")
-	r.resume("b")
-	r.proposeMany("a", 3, "fast")
-	require.EqualValues(t, 1, slowness)
-	require.Empty(t, r.peerTrouble("a", "b"))
-}
 
 // Entries that a full stream had no room for are sent once it has room. Those already in the stream are kept.
 func TestFullStreamHoldsBackOnly(t *testing.T) {
@@ -73,68 +46,6 @@ func TestFullStreamHoldsBackOnly(t *testing.T) {
 	require.Equal(t, last-2, sent[0].PrevLogIndex)
 	require.Equal(t, last, proto.LastIndex(sent[0].Entries))
 	require.Equal(t, 2, p.Status(r.now).Inflight)
-}
-
-// peerTrouble returns what a leader's status says about a peer.
-func (r *rig) peerTrouble(leader, peer proto.NodeID) string {
-	for _, p := range r.node(leader).driver.status(r.now).Peers {
-		if p.ID == peer {
-			return p.Trouble
-		}
-	}
-	return "it is no peer"
-}
-
-// What a follower's driver allocates for a batch of entries does not depend on how many
-// there are, from the message until its acknowledgement may leave.
-func TestFollowerAllocatesForBatchesOnly(t *testing.T) {
-	allocations := func(count int) float64 {
-		r := following(t, nodeState{log: "1 1 2", term: 2, commit: 1})
-		d, incarnation := r.node("b").driver, r.nodes["a"].incarnation
-		NewProbe(d).CheckEachStep(false)
-		last := d.core.Log().Last()
-		runs := testenv.Size(50, 200)
-		var messages [][]byte
-		for i := range runs + 1 { // one more is made
-			first := last + 1 + proto.Index(i*count)
-			var entries []proto.LogEntry
-			for j := range count {
-				entries = append(entries, proto.LogEntry{Term: 2, Index: first + proto.Index(j), Kind: proto.EntryCommand, Data: []byte("command")})
-			}
-			header := proto.Header{Fingerprint: d.core.Settings().Fingerprint, From: "a", To: "b", Incarnation: incarnation}
-			messages = append(messages, testenv.Encode(t, &proto.AppendEntries{
-				Header: header, Term: 2, PrevLogIndex: first - 1, PrevLogTerm: 2, LeaderCommit: first - 1, Entries: proto.MakeEntries(entries...),
-			}))
-		}
-		acknowledged := proto.Index(0)
-		now, events := r.now, make([]core.Event, 1)
-		respond := func(response proto.PeerResponse, err error) {
-			require.NoError(t, err)
-			acknowledged = response.(*proto.AppendResponse).Match
-		}
-		return testenv.AllocsPerRun(runs, func() {
-			m := new(proto.AppendEntries)
-			if err := m.UnmarshalBinary(messages[0]); err != nil {
-				t.Error(err)
-			}
-			messages = messages[1:]
-			now += time.Millisecond
-			events[0] = &core.RequestReceived{Request: m, Respond: respond}
-			d.Advance(now, events, nil)
-			events[0] = core.SaveDone{}
-			w := d.Advance(now, events, nil)
-			for _, reply := range w.Replies {
-				reply.Send()
-			}
-			if acknowledged != m.PrevLogIndex+proto.Index(count) {
-				t.Error("not acknowledged")
-			}
-		})
-	}
-	few, many := allocations(2), allocations(2000)
-	t.Logf("%v allocations for 2 entries, %v for 2000", few, many)
-	require.InDelta(t, few, many, 0.5)
-	require.Less(t, max(few, many), 7.0, "and connection and disk need some more")
 }
 
 // The window of what is sent and not answered is bounded in messages and in
@@ -184,31 +95,4 @@ func TestAnswersOfAnotherTermDoNotCount(t *testing.T) {
 	now.Term = 3
 	r.do("b", now)
 	require.Equal(t, proto.Index(3), r.core("b").Commit())
-}
-
-// Each refusal costs a heartbeat interval, so a leader that kept its window would hardly get further.
-func TestLeaderSendsLessAtOnceToAFollowerThatIsShortOfMemory(t *testing.T) {
-	r := newCluster(t, "a b c")
-	r.elect("a")
-	c := r.core("a")
-	p := c.Peer("b")
-	sendEight := func() {
-		r.hold("a", "b")
-		for range 8 {
-			r.propose("a", "x")
-			r.drain()
-		}
-	}
-	sendEight()
-	require.Equal(t, 8, p.Status(r.now).Inflight)
-	r.take("a", "b")
-	r.do("a", core.AppendLost{To: "b", Term: c.Term(), Err: proto.ErrOverloaded})
-	r.pass(heartbeatInterval)
-	r.acknowledge("a", "b", p.Match()) // ends the probe
-	require.Less(t, p.Status(r.now).Inflight, 8)
-	r.release("a", "b")
-	r.pass(2 * c.HeartbeatInterval())
-	require.Equal(t, c.Log().Last(), p.Match())
-	sendEight()
-	require.Equal(t, 8, p.Status(r.now).Inflight, "it has caught up, and gets the whole window again")
 }

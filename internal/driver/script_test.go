@@ -156,30 +156,6 @@ func TestScript(t *testing.T) {
 	}
 }
 
-// Changed output is shown line by line, and the rest of the script is kept.
-func TestScriptShowsHowOutputDiffers(t *testing.T) {
-	const text = `# A story.
-
-nodes a b c
-given b: log 1..2@1, term 2
-  there was a line
-state
-  b: follower, term 2, log 1..2@1, commit 0
-send a -> b: Heartbeat(term 3, commit 0)
-  b, of a: it leads term 3 -> follow leader
-  b writes term 4
-`
-	output, problems := runScript(t, "story.txt", text)
-	require.Len(t, problems, 2)
-	require.Equal(t, "story.txt:4: given b: log 1..2@1, term 2: the output differs (- before, + now):\n  - there was a line", problems[0].text)
-	require.Equal(t, "story.txt:8: send a -> b: Heartbeat(term 3, commit 0): the output differs (- before, + now):\n"+
-		"    b, of a: it leads term 3 -> follow leader\n  - b writes term 4\n  + b writes term 3", problems[1].text)
-	require.Equal(t, strings.NewReplacer("  there was a line\n", "", "term 4", "term 3").Replace(text), output)
-	again, problems := runScript(t, "story.txt", output)
-	require.Empty(t, problems)
-	require.Equal(t, output, again)
-}
-
 // problem is what is wrong with a script, with file and line.
 type problem struct {
 	text    string

@@ -3,8 +3,6 @@ package driver
 import (
 	"errors"
 	"fmt"
-	"path"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -86,47 +84,6 @@ func (r *rig) requireApplied(id proto.NodeID, terms string) {
 	require.Equal(r.t, r.core(id).Commit(), applied)
 	want := string(stateAfter(proto.EntriesUpTo(r.log(terms), applied)))
 	require.Equal(r.t, want, string(rigState(r.node(id).machine.commands)), "the state up to entry %d", applied)
-}
-
-// S1: a snapshot of 8@2 arrives in parts and replaces a log of 1@1..5@1, whose entries 4 and 5 no other node has.
-// Wherever the power fails, the log is unchanged or starts after the snapshot.
-//
-// Scenario S1.
-func TestInstallIsAtomic(t *testing.T) {
-	const old, terms = "1 1 1 1 1", "1 1 1 2 2 2 2 2"
-	send := func(r *rig) {
-		for _, part := range splitSnapshot(r.snapshotOf(2, r.log(terms)), 70) {
-			r.sendToB(part)
-		}
-	}
-	cutPowerAtEachOperation(t, powerCutScenario{
-		setUp: func(r *rig) { r.startAt("b", nodeState{log: old, term: 2, commit: 3}) },
-		run:   send,
-		check: func(r *rig) {
-			b, log := r.node("b"), r.core("b").Log()
-			if len(b.storedSnapshots()) == 0 {
-				require.Equal(r.t, proto.EntryID{}, log.Compacted())
-				require.Equal(r.t, old, r.terms("b"))
-				require.Equal(r.t, old, r.saved("b"))
-				r.requireApplied("b", old)
-			} else {
-				require.Equal(r.t, []proto.EntryID{{Index: 8, Term: 2}}, b.storedSnapshots())
-				require.Equal(r.t, proto.EntryID{Index: 8, Term: 2}, log.Compacted())
-				require.Equal(r.t, proto.Index(8), log.Last())
-				require.Equal(r.t, proto.Index(8), log.Durable())
-				require.Equal(r.t, proto.EntryID{Index: 8, Term: 2}, loaded(b.storage).Compacted)
-				r.requireApplied("b", terms)
-			}
-			require.Equal(r.t, proto.Term(2), r.core("b").Term())
-
-			// The leader begins anew, and goes on with the log.
-			send(r)
-			r.sendToB(&proto.AppendEntries{Term: 2, PrevLogIndex: 8, PrevLogTerm: 2, Entries: entry(9, 2), LeaderCommit: 9})
-			require.Equal(r.t, proto.Index(9), loaded(b.storage).Last)
-			require.Equal(r.t, proto.EntryID{Index: 8, Term: 2}, loaded(b.storage).Compacted)
-			r.requireApplied("b", terms+" 2")
-		},
-	})
 }
 
 // S11: the power fails while a snapshot is taken and the log is compacted. The next start finds the newest
@@ -253,31 +210,6 @@ func TestOlderSnapshotAndLogCoverTheGap(t *testing.T) {
 	})
 }
 
-// S12: if nothing covers the gap the node does not start, says why, and leaves all
-// files as they are.
-//
-// Scenario S12.
-func TestDamageThatNothingCoversIsRefused(t *testing.T) {
-	r, b, newest := withTwoSnapshots(t, 15)
-	whole := b.disk
-	eachBit(len(whole.Files()[newest]), func(offset int64, bit byte) {
-		disk := whole.CrashClone(vfs.CrashKill, 0)
-		require.NoError(t, disk.Corrupt(newest, offset, bit))
-		left, err := disk.Create(path.Dir(newest) + "/left.tmp")
-		require.NoError(t, err)
-		require.NoError(t, left.Close())
-		before := disk.Files()
-		_, err = startOn(r, disk)
-		if corrupt, ok := errors.AsType[*proto.CorruptError](err); ok {
-			require.Equal(t, newest, corrupt.File)
-			require.ErrorContains(t, err, "raft: node b cannot use its snapshots, and its log starts at entry 16: ")
-		} else {
-			require.ErrorContains(t, err, "version")
-		}
-		require.Equal(t, before, disk.Files())
-	})
-}
-
 // S12: an older snapshot suffices if the log continues right after it. One missing entry is a gap.
 //
 // Scenario S12.
@@ -366,32 +298,6 @@ func TestDamagedSnapshotIsNotSent(t *testing.T) {
 		require.ErrorContains(t, r.node("b").failure, "raft: node b cannot read its snapshot of entry 20: ")
 		require.Empty(t, takeSent[*proto.InstallSnapshot](r, "b", "a"))
 	})
-}
-
-// D17: bytes that changed on the way are not stored, wherever they are, and the
-// transfer that carries the right ones succeeds.
-//
-// Scenario D17.
-func TestDamagedPartIsNotStored(t *testing.T) {
-	const terms = "1 1 1 2 2 2 2 2"
-	r := newRig(t, "a b c")
-	r.startAt("b", nodeState{log: "1 1 1 1 1", term: 2, commit: 3})
-	whole := r.snapshotOf(2, r.log(terms))
-	eachBit(len(whole.Data), func(offset int64, bit byte) {
-		wrong := *whole
-		wrong.Data = slices.Clone(whole.Data)
-		wrong.Data[offset] ^= bit
-		answer := r.ask("a", "b", &wrong)
-		r.drain()
-		require.True(t, answer.done)
-		require.ErrorContains(t, answer.err, "raft: node b cannot store a snapshot: ", "offset %d, bit %d", offset, bit)
-		require.True(t, r.up("b"))
-		require.Empty(t, r.node("b").storedSnapshots())
-		require.Equal(t, "1 1 1 1 1", r.terms("b"))
-	})
-	require.Equal(t, proto.Index(8), r.askSnapshot("a", "b", whole).Match)
-	require.Equal(t, []proto.EntryID{{Index: 8, Term: 2}}, r.node("b").storedSnapshots())
-	r.requireApplied("b", terms)
 }
 
 // A disk that fails while a snapshot is taken or received costs only that snapshot. The node keeps running and

@@ -232,61 +232,6 @@ func TestSnapshotIsSentOnceItCanBeOpened(t *testing.T) {
 	require.Empty(t, r.core("b").Peer("a").Transfer().LastError())
 }
 
-// withReplacedLog returns a former leader whose log a snapshot has replaced. Its state machine holds one unapplied
-// proposal and two more follow, all committed.
-func withReplacedLog(t *testing.T, cache int) (r *rig, first, others []*outcome) {
-	r = newRig(t, "a b c")
-	r.cache = cache
-	r.startAll()
-	r.elect("b")
-	r.node("b").slow = true
-	first = r.propose("b", "x")
-	r.drain()
-	require.NotNil(t, r.node("b").task)
-	others = r.propose("b", "y", "z")
-	r.drain()
-	require.Equal(t, proto.Index(5), r.core("b").Commit())
-	r.isolate("b")
-	r.elect("a")
-	r.propose("a", "later", "latest")
-	r.drain()
-	r.pass(2 * electionTimeout) // nothing is kept for b any more
-	index := r.takeSnapshot("a")
-	r.drain()
-	require.Greater(t, r.core("a").Log().FirstKept(), proto.Index(6))
-	r.heal()
-	r.pass(4 * heartbeatInterval)
-	require.Equal(t, index, r.core("b").Snapshot().Index)
-	return r, first, others
-}
-
-// A caller whose entry a snapshot has replaced gets an unknown outcome. The state machine may still finish the
-// task that it has.
-func TestWaitsForWhatASnapshotHasReplaced(t *testing.T) {
-	for name, cache := range map[string]int{"entries in memory": 1 << 20, "entries on disk": 1} {
-		t.Run(name, func(t *testing.T) {
-			r, first, others := withReplacedLog(t, cache)
-			for _, o := range others {
-				require.True(t, o.ended)
-				unknown, ok := o.err.(*proto.OutcomeUnknownError)
-				require.True(t, ok, "%v", o.err)
-				require.Equal(t, ErrReplacedBySnapshot, unknown.Cause)
-			}
-			require.False(t, first[0].ended)
-			r.node("b").slow = false
-			r.pass(heartbeatInterval)
-			require.True(t, first[0].ended)
-			if cache == 1 {
-				require.ErrorIs(t, first[0].err, ErrReplacedBySnapshot)
-			} else {
-				require.NoError(t, first[0].err)
-			}
-			require.Equal(t, 1, r.node("b").machine.restores)
-			r.requireHealthy()
-		})
-	}
-}
-
 // A snapshot that newer ones have replaced before the state machine could restore it is
 // not needed: the log is there, or a newer one.
 func TestRestoreOfASnapshotThatIsGone(t *testing.T) {

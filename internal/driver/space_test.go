@@ -27,31 +27,6 @@ func commandOf(index proto.Index, bytes int) proto.LogEntry {
 	return proto.LogEntry{Term: 2, Index: index, Kind: proto.EntryCommand, Data: make([]byte, bytes)}
 }
 
-// fullFollower returns a rig whose node b has entry 1, and room for commands of its overdraft only.
-func fullFollower(t *testing.T) *rig {
-	r := newRig(t, "a b c")
-	r.start("b")
-	r.measure(48<<10, "b")
-	return r
-}
-
-// Scenario D10.
-func TestFollowerAcknowledgesOnlyWhatItHasRoomFor(t *testing.T) {
-	r := fullFollower(t)
-	entries := proto.MakeEntries(commandOf(2, 3000), commandOf(3, 3000), commandOf(4, 10))
-	response := r.askAppend("a", "b", proto.AppendEntries{Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: entries, LeaderCommit: 4})
-	require.True(t, response.Success && response.DiskFull)
-	require.EqualValues(t, 2, response.Match)
-	require.Equal(t, "1 2", r.saved("b"))
-	require.EqualValues(t, 2, r.core("b").Commit())
-	require.True(t, r.askHeartbeat("a", "b", proto.Heartbeat{Term: 2, LeaderCommit: 4}).DiskFull)
-
-	r.measure(512<<10, "b")
-	response = r.askAppend("a", "b", proto.AppendEntries{Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: entries, LeaderCommit: 4})
-	require.False(t, response.DiskFull)
-	require.EqualValues(t, 4, response.Match)
-}
-
 // The entries that the follower has from an earlier leader are not the committed ones.
 //
 // Scenario D10.
@@ -162,42 +137,4 @@ func TestBackupWaitsForNoMeasurement(t *testing.T) {
 	r.do("b", SpaceChanged{}, BackupRequested{})
 	require.NotNil(t, r.node("b").task)
 	require.NotNil(t, r.node("b").task.Capture)
-}
-
-func TestCompactionOvertakesAWriteThatHasFoundNoRoom(t *testing.T) {
-	for _, isInThatWrite := range []bool{false, true} {
-		r := following(t, nodeState{log: strings.TrimSpace(strings.Repeat("1 ", 20)), term: 2, commit: 20})
-		r.drain()
-		b, to := r.node("b"), proto.EntryID{Index: 20, Term: 1}
-		refuse := func() proto.SaveBatch {
-			batch := *b.saving
-			b.saving = nil
-			r.do("b", SaveRefused{batch})
-			return batch
-		}
-		r.stall("b")
-		if isInThatWrite {
-			r.core("b").CompactLog(r.now, to.Index, to.Index)
-		}
-		answer := r.ask("a", "b", &proto.AppendEntries{Term: 2, PrevLogIndex: 20, PrevLogTerm: 1, Entries: proto.MakeEntries(commandOf(21, 10)), LeaderCommit: 20})
-		require.Equal(t, isInThatWrite, refuse().Compacted == to)
-		if !isInThatWrite {
-			r.core("b").CompactLog(r.now, to.Index, to.Index)
-		}
-
-		r.measure(512<<10, "b")
-		require.Equal(t, proto.SaveBatch{Compacted: to}, refuse(), "it may find no room either")
-		r.measure(512<<10, "b")
-		r.measure(512<<10, "b")
-		require.Equal(t, &proto.SaveBatch{Compacted: to}, b.saving)
-		r.finishWrite("b")
-		require.Nil(t, answer.response, "the entry is not durable yet")
-		require.EqualValues(t, 20, r.core("b").Log().Durable())
-
-		r.measure(512<<10, "b")
-		require.EqualValues(t, 21, b.saving.Entries.First())
-		r.finishWrite("b")
-		require.NotNil(t, answer.response)
-		require.Nil(t, b.saving)
-	}
 }

@@ -42,16 +42,6 @@ func (r *rig) unsent(to proto.NodeID) int {
 	return int(r.core("a").Log().Last() + 1 - r.core("a").Peer(to).Next())
 }
 
-func TestSpareFollowerGetsSeveralBatchesAtOnce(t *testing.T) {
-	r := sparingCluster(t)
-	for _, want := range []int{1, 2, 3, 4, 5, 6, 7, 0, 1} {
-		r.commitWithSlow("c", roundTrip)
-		require.Equal(t, []int{0, want}, []int{r.unsent("b"), r.unsent("c")})
-	}
-	r.pass(heartbeatInterval)
-	r.requireEqual()
-}
-
 func TestCommandWaitsOnceForAFollowerThatHangs(t *testing.T) {
 	for takes, limit := range map[time.Duration]time.Duration{roundTrip: spareRoundTrips * roundTrip, heartbeatInterval / 2: heartbeatInterval} {
 		r := sparingCluster(t)

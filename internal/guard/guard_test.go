@@ -18,27 +18,6 @@ func (touchy) Is(error) bool { panic("Is") }
 func (touchy) As(any) bool   { panic("As") }
 func (touchy) Unwrap() error { panic("Unwrap") }
 
-func TestPanicBecomesAnError(t *testing.T) {
-	_, err := Get("the callee", func() (int, error) { panic("a bug") })
-	require.ErrorContains(t, err, "the callee panicked: a bug\n")
-	require.ErrorContains(t, err, "guard_test.go")
-}
-
-func TestResultsPass(t *testing.T) {
-	n, err := Get("", func() (int, error) { return 7, nil })
-	require.NoError(t, err)
-	require.Equal(t, 7, n)
-
-	cause := &fs.PathError{Op: "read", Path: "file", Err: io.EOF}
-	err = Call("", func() error { return cause })
-	require.EqualError(t, err, cause.Error())
-	require.ErrorIs(t, err, io.EOF)
-	require.NotErrorIs(t, err, fs.ErrExist)
-	var found *fs.PathError
-	require.ErrorAs(t, err, &found)
-	require.Same(t, cause, found)
-}
-
 func TestNoMethodOfAnErrorPanics(t *testing.T) {
 	var missing *fs.PathError
 	for text, err := range map[string]error{

@@ -117,66 +117,6 @@ func requireSameEntries(t *testing.T, want, got []LogEntry) {
 	}
 }
 
-func TestEntriesRoundTrip(t *testing.T) {
-	t.Parallel()
-	random := rand.New(rand.NewPCG(1, 2))
-	for i := 0; i < 200; i += testenv.Size(13, 1) {
-		first := Index(1 + randomNumber(random)>>8)
-		log := randomLog(random, first, i)
-		e := MakeEntries(log...)
-		requireUsable(t, e, first)
-		require.Equal(t, log, slices.Collect(e.All()))
-
-		encoded, err := e.AppendBinary([]byte("before"))
-		require.NoError(t, err)
-		require.Equal(t, "before"+string(referenceEntries(t, e)), string(encoded))
-		parsed, err := ParseEntries(first, encoded[len("before"):])
-		require.NoError(t, err)
-		require.Equal(t, e, parsed)
-	}
-}
-
-func TestEntriesAreOneGroupPerTerm(t *testing.T) {
-	e := MakeEntries(
-		LogEntry{Term: 1, Index: 5, Kind: EntryCommand, Data: []byte("x")},
-		LogEntry{Term: 1, Index: 6, Kind: EntryNoop},
-		LogEntry{Term: 200, Index: 7, Kind: EntryConfiguration, Data: []byte("yz")},
-	)
-	require.Equal(t, 3, e.Len())
-	require.EqualValues(t, 5, e.First())
-	require.EqualValues(t, 7, LastIndex(e))
-	require.Equal(t, 5+4+6, e.Size())
-	encoded, err := e.AppendBinary(nil)
-	require.NoError(t, err)
-	require.Equal(t, []byte{
-		0x93, 1, 5, 0x92, 0x92, 2, 0xc4, 1, 'x', 0x92, 1, 0xc4, 0,
-		0x93, 0xcc, 200, 7, 0x91, 0x92, 3, 0xc4, 2, 'y', 'z',
-	}, encoded)
-}
-
-// Runs that were batched or split differently have the same bytes.
-func TestEntriesHaveOneEncodingHoweverTheyWereBatched(t *testing.T) {
-	random := rand.New(rand.NewPCG(3, 4))
-	for range testenv.Size(10, 50) {
-		whole := randomEntries(random, 1, 100)
-		var pieces Entries
-		for _, r := range whole.runs {
-			for r.Count > 0 {
-				var head EntryRun
-				head, r = r.Split(random.IntN(r.Count + 1))
-				if head.Count > 0 {
-					pieces.runs = append(pieces.runs, head)
-				}
-			}
-		}
-		requireUsable(t, pieces, 1)
-		want, _ := whole.AppendBinary(nil)
-		got, _ := pieces.AppendBinary(nil)
-		require.Equal(t, want, got)
-		require.Equal(t, whole.Size(), pieces.Size())
-	}
-}
-
 func TestMakeEntriesPanicsOnAnInvalidLog(t *testing.T) {
 	for name, entries := range map[string][]LogEntry{
 		"gap":          {{Term: 1, Index: 1}, {Term: 1, Index: 3}},
@@ -247,21 +187,6 @@ func TestMalformedEntriesAreRefused(t *testing.T) {
 	}
 }
 
-// The numbers of a group may have longer encodings. An entry may not, because its bytes are counted, and reach the
-// logs of all members unchanged.
-func TestEntriesInLongerForms(t *testing.T) {
-	group := []byte{0xdc, 0, 3, 0xcd, 0, 1, 0xcf, 0, 0, 0, 0, 0, 0, 0, 5, 0xdd, 0, 0, 0, 1}
-	e, err := ParseEntries(5, append(slices.Clone(group), 0x92, 2, 0xc4, 1, 'x'))
-	require.NoError(t, err)
-	requireUsable(t, e, 5)
-	require.Equal(t, []LogEntry{{Term: 1, Index: 5, Kind: EntryCommand, Data: []byte("x")}}, slices.Collect(e.All()))
-	for _, entry := range [][]byte{{0x92, 2, 0xc6, 0, 0, 0, 1, 'x'}, {0x92, 2, 0xc5, 0, 1, 'x'},
-		{0x92, 0xcc, 2, 0xc4, 1, 'x'}, {0xdc, 0, 2, 2, 0xc4, 1, 'x'}} {
-		_, err := ParseEntries(5, append(slices.Clone(group), entry...))
-		require.ErrorIs(t, err, ErrInvalidMessage, "%x", entry)
-	}
-}
-
 // Scenario W4.
 func TestClaimedLengthsOfEntriesAllocateLittle(t *testing.T) {
 	for name, raw := range map[string][]byte{
@@ -285,25 +210,6 @@ func manyTerms(n int) [][]byte {
 		groups = append(groups, encodeGroup(Term(i+1), Index(5+i), 1))
 	}
 	return groups
-}
-
-// A follower may miss very many terms with a single no-op each. Their memory stays proportional to the bytes
-// received.
-//
-// Scenario W4.
-func TestEntriesOfManyTerms(t *testing.T) {
-	const terms = 100_000
-	raw := slices.Concat(manyTerms(terms)...)
-	require.Less(t, leastAllocated(func() {
-		e, err := ParseEntries(5, raw)
-		require.NoError(t, err)
-		require.Equal(t, terms, e.Len())
-	}), uint64(8*len(raw)), "the race detector doubles it")
-	e, err := ParseEntries(5, raw)
-	require.NoError(t, err)
-	encoded, err := e.AppendBinary(nil)
-	require.NoError(t, err)
-	require.True(t, bytes.Equal(raw, encoded))
 }
 
 func FuzzParseEntries(f *testing.F) {

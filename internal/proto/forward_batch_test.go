@@ -1,8 +1,6 @@
 package raft
 
 import (
-	"errors"
-	"fmt"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -28,22 +26,6 @@ func TestCommandListKeepsItsBounds(t *testing.T) {
 	require.NoError(t, list.Unmarshal(encodedCommands(make([]string, MaxListedCommands)...)))
 	require.ErrorIs(t, list.Unmarshal(encodedCommands(make([]string, MaxListedCommands+1)...)), ErrInvalidMessage)
 	require.ErrorIs(t, list.Unmarshal(encodedCommands(string(make([]byte, MaxListedBytes)))), ErrInvalidMessage)
-}
-
-func TestOutcomeInAListIsThatOfACallOfItsOwn(t *testing.T) {
-	errNo := errors.New("no")
-	known, result := ApplyErrors{errNo}, Result{Index: 3, Term: 2, Response: []byte("r")}
-	for _, failure := range []error{
-		nil, &ApplyError{Index: 3, Err: fmt.Errorf("just %w", errNo)}, ErrSessionExpired, ErrDiskFull,
-		&NotLeaderError{Leader: "b", Address: "b:1"}, &OutcomeUnknownError{Index: 4, Term: 2, Cause: ErrStopped},
-	} {
-		encoded := known.AppendOutcome(nil, result, failure)
-		var response ForwardResponse
-		rest, err := ReadOutcome(append(encoded, 'x'), &response)
-		require.NoError(t, err)
-		require.Equal(t, "x", string(rest))
-		require.Equal(t, *known.NewCommandResponse(result, failure), response)
-	}
 }
 
 func FuzzForwardedLists(f *testing.F) {

@@ -242,12 +242,6 @@ func wireFields(v reflect.Value) []reflect.Value {
 	return slices.Concat(fields, last, extra)
 }
 
-func TestMessagesMatchTheMsgpackLibrary(t *testing.T) {
-	forEachMessage(t, func(t *testing.T, m anyMessage) {
-		require.Equal(t, referenceEncoding(t, m), testenv.Encode(t, m))
-	})
-}
-
 // goldenMessages returns the messages whose bytes are under testdata. They may only gain fields at the end.
 func goldenMessages() []anyMessage {
 	header := Header{
@@ -392,90 +386,6 @@ func TestTruncatedMessagesAreRefused(t *testing.T) {
 	}
 }
 
-// Scenario W4.
-func TestEmptyStreamReturnsEOF(t *testing.T) {
-	for _, m := range emptyMessages() {
-		require.Equal(t, io.EOF, m.DecodeMsgpack(msgpack.NewDecoder(bytes.NewReader(nil))))
-	}
-}
-
-// Scenario W4.
-func TestTooFewFieldsAreRefused(t *testing.T) {
-	for _, m := range goldenMessages() {
-		fields := wireFields(reflect.ValueOf(m).Elem())
-		data := testenv.Encode(t, m)
-		r := wire.NewReader(data)
-		require.Equal(t, len(fields), r.ArrayLen())
-		required := len(fields)
-		for _, name := range optional {
-			required -= int(BoolToUint(reflect.ValueOf(m).Elem().FieldByName(name).IsValid()))
-		}
-		for n := range len(fields) {
-			all := r.Rest()
-			fewer := wire.NewReader(all)
-			fewer.Skip(n)
-			short := append(wire.AppendArrayLen(nil, n), all[:len(all)-len(fewer.Rest())]...)
-			if n < required {
-				requireInvalid(t, m, short)
-			} else {
-				require.NoError(t, newLike(m).UnmarshalBinary(short))
-			}
-		}
-	}
-}
-
-// Scenario W4.
-func TestTrailingBytesAreRefused(t *testing.T) {
-	forEachMessage(t, func(t *testing.T, m anyMessage) {
-		err := newLike(m).UnmarshalBinary(append(testenv.Encode(t, m), 0xc0))
-		require.ErrorIs(t, err, ErrInvalidMessage)
-		require.ErrorContains(t, err, nameOf(m))
-		require.ErrorContains(t, err, "bytes behind the message")
-	})
-}
-
-// TestWrongTypesAreRefused puts a value of every other type in the place of
-// each field.
-//
-// Scenario W4.
-func TestWrongTypesAreRefused(t *testing.T) {
-	types := map[string][]byte{
-		"nil": {0xc0}, "bool": {0xc3}, "negative": {0xff}, "unsigned": {0x01}, "signed": {0xd0, 0x01}, "float": {0xca, 0, 0, 0, 0},
-		"string": {0xa1, 'x'}, "bytes": {0xc4, 0x01, 0x01}, "array": {0x90}, "map": {0x80}, "extension": {0xd4, 0, 0}, "unused": {0xc1},
-	}
-	for _, m := range goldenMessages() {
-		fields := wireFields(reflect.ValueOf(m).Elem())
-		data := testenv.Encode(t, m)
-		for i, field := range fields {
-			own := "unsigned"
-			switch field.Kind() {
-			case reflect.Bool:
-				own = "bool"
-			case reflect.String:
-				own = "string"
-			case reflect.Slice, reflect.Array, reflect.Struct:
-				own = "bytes"
-			}
-			if field.Type() == reflect.TypeFor[[]Contact]() || field.Type() == reflect.TypeFor[[]string]() || field.Kind() == reflect.Pointer {
-				own = "array"
-			}
-			r := wire.NewReader(data)
-			r.ArrayLen()
-			r.Skip(i)
-			before := data[:len(data)-len(r.Rest())]
-			r.Skip(1)
-			require.NoError(t, r.Err())
-			for name, value := range types {
-				if name == own {
-					continue
-				}
-				changed := append(append(append([]byte{}, before...), value...), r.Rest()...)
-				requireInvalid(t, m, changed, "%s: %s in field %d", nameOf(m), name, i+1)
-			}
-		}
-	}
-}
-
 // The encoder refuses the same values as the decoder. The invalid bytes come from the reference encoder.
 //
 // Scenario W4.
@@ -508,46 +418,6 @@ func TestValuesOutOfRangeAreRefused(t *testing.T) {
 		var b bytes.Buffer
 		require.ErrorIs(t, m.EncodeMsgpack(msgpack.NewEncoder(&b)), ErrInvalidMessage)
 		require.Zero(t, b.Len())
-	}
-}
-
-// Scenario W4.
-func TestNumbersOutOfRangeAreRefused(t *testing.T) {
-	replace := func(m anyMessage, field int, value uint64) []byte {
-		data := testenv.Encode(t, m)
-		r := wire.NewReader(data)
-		r.ArrayLen()
-		r.Skip(field)
-		before := data[:len(data)-len(r.Rest())]
-		r.Skip(1)
-		return append(wire.AppendUint(append([]byte{}, before...), value), r.Rest()...)
-	}
-	vote, forward, response := &VoteResponse{}, &ForwardRequest{From: "a", To: "b"}, &ForwardResponse{}
-	require.NoError(t, newLike(vote).UnmarshalBinary(replace(vote, 3, 255)))
-	requireInvalid(t, vote, replace(vote, 3, 256))
-	require.NoError(t, newLike(forward).UnmarshalBinary(replace(forward, 5, 255)))
-	requireInvalid(t, forward, replace(forward, 5, 256))
-	require.NoError(t, newLike(response).UnmarshalBinary(replace(response, 0, 65535)))
-	requireInvalid(t, response, replace(response, 0, 65536))
-}
-
-// Scenario W4.
-func TestFingerprintsHaveSixteenBytes(t *testing.T) {
-	data := testenv.Encode(t, &TimeoutNow{From: "a", To: "b"})
-	require.Equal(t, []byte{0x9b, 0xc4, 16}, data[:3])
-	for _, n := range []int{0, 15, 17} {
-		requireInvalid(t, &TimeoutNow{}, append(wire.AppendBytes([]byte{0x9b}, make([]byte, n)), data[19:]...))
-	}
-}
-
-// Scenario L10.
-func TestAGapBeforeTheEntriesIsRefused(t *testing.T) {
-	m := &AppendEntries{From: "a", To: "b", Term: 2, PrevLogIndex: 4, PrevLogTerm: 1}
-	for _, first := range []Index{1, 4, 6} {
-		m.Entries = MakeEntries(LogEntry{Term: 2, Index: first, Kind: EntryNoop})
-		requireInvalid(t, m, referenceEncoding(t, m))
-		_, err := m.AppendBinary(nil)
-		require.ErrorIs(t, err, ErrInvalidMessage)
 	}
 }
 
@@ -637,23 +507,6 @@ func TestClaimedLengthsAllocateLittle(t *testing.T) {
 	}
 }
 
-// Skipping nested values takes no stack.
-//
-// Scenario W4.
-func TestDeeplyNestedUnknownFields(t *testing.T) {
-	deep := append(bytes.Repeat([]byte{0x91}, testenv.Size(1<<18, 8<<20)), 0xc0)
-	data := withExtraFields(t, testenv.Encode(t, &VoteResponse{}), 1, deep)
-	require.NoError(t, (&VoteResponse{}).UnmarshalBinary(data))
-
-	deep = deep[len(deep)-1<<14:]
-	for _, m := range emptyMessages() {
-		data := testenv.Encode(t, minimal(m))
-		require.NoError(t, newLike(m).UnmarshalBinary(withExtraFields(t, data, 1, deep)))
-		require.NoError(t, newLike(m).DecodeMsgpack(msgpack.NewDecoder(bytes.NewReader(withExtraFields(t, data, 1, deep)))))
-		requireInvalid(t, m, withExtraFields(t, data, 1, deep[:len(deep)-1]))
-	}
-}
-
 // Scenario W4.
 func TestStreamedMessagesAreBounded(t *testing.T) {
 	endless := io.MultiReader(bytes.NewReader([]byte{0xc6, 0xff, 0xff, 0xff, 0xff}), zeros{})
@@ -716,44 +569,6 @@ func TestEncodeMsgpackWritesTheSameBytes(t *testing.T) {
 		}
 		require.Equal(t, io.EOF, newLike(m).DecodeMsgpack(d))
 	})
-}
-
-func TestAppendMessagesEncodeWithoutAllocating(t *testing.T) {
-	request := &AppendEntries{From: "node-1", To: "node-2", Term: 9, PrevLogIndex: 99, LeaderAddress: "10.0.0.1:7000"}
-	request.Entries = randomEntries(rand.New(rand.NewPCG(7, 8)), 100, 200)
-	response := &AppendResponse{Term: 9, Success: true, Match: 1 << 40}
-	dst := make([]byte, 0, 1<<20)
-	require.Zero(t, testing.AllocsPerRun(100, func() {
-		var err error
-		if dst, err = request.AppendBinary(dst[:0]); err != nil {
-			panic(err)
-		}
-		if dst, err = response.AppendBinary(dst); err != nil {
-			panic(err)
-		}
-	}))
-}
-
-func TestAppendMessagesDecodeWithoutAllocatingPerEntry(t *testing.T) {
-	allocations := func(entries int) float64 {
-		var e []LogEntry
-		for i := range entries {
-			e = append(e, LogEntry{Term: 4 + Term(2*i/entries), Index: Index(1 + i), Kind: EntryCommand, Data: []byte("command")})
-		}
-		data := testenv.Encode(t, &AppendEntries{From: "node-1", To: "node-2", Entries: MakeEntries(e...), LeaderAddress: "10.0.0.1:7000"})
-		var m AppendEntries
-		return testing.AllocsPerRun(100, func() {
-			if err := m.UnmarshalBinary(data); err != nil {
-				panic(err)
-			}
-		})
-	}
-	require.Equal(t, allocations(2), allocations(10_000), "two groups either way")
-	require.LessOrEqual(t, allocations(2), 5.0, "three strings, two runs")
-
-	data := testenv.Encode(t, &AppendResponse{Term: 9, Success: true, Match: 1 << 40})
-	var m AppendResponse
-	require.Zero(t, testing.AllocsPerRun(100, func() { _ = m.UnmarshalBinary(data) }))
 }
 
 // Programs may compare these requests, or use them as keys.

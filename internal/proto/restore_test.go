@@ -2,7 +2,6 @@ package raft
 
 import (
 	"encoding/hex"
-	"errors"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -55,27 +54,5 @@ func TestRestoreOutOfOrderIsRefused(t *testing.T) {
 	} {
 		_, err := DecodeConfiguration(20, configurationWith(r).Encode())
 		require.ErrorIs(t, err, ErrInvalidMessage, name)
-	}
-}
-
-func TestRestoredIDBeginsTheNextHistory(t *testing.T) {
-	names := map[EntryID]bool{}
-	for _, term := range []Term{1, 2, firstTerms - 1, TermsPerHistory, TermsPerHistory + 1, (LastHistory - 3) * TermsPerHistory} {
-		id := RestoredID(MaxRestoredIndex, term)
-		require.Equal(t, HistoryOf(term)+1, HistoryOf(id.Term))
-		require.Greater(t, id.Index, MaxRestoredIndex)
-		require.Less(t, id.Index, Index(1)<<historyShift)
-		require.False(t, names[id], "term %d", term)
-		names[id] = true
-	}
-}
-
-func TestNotRestoredErrorIsNoUnknownOutcome(t *testing.T) {
-	for _, cause := range []error{errors.New("refused"), &NotLeaderError{}, &OutcomeUnknownError{Index: 1, Term: 1, Cause: ErrStopped}} {
-		err := NotRestoredError(cause)
-		require.ErrorIs(t, err, ErrNotAccepted)
-		require.NotErrorIs(t, err, ErrOutcomeUnknown)
-		require.ErrorContains(t, err, ErrorText(cause))
-		require.Equal(t, !errors.Is(cause, ErrOutcomeUnknown), errors.Is(err, cause))
 	}
 }

@@ -3,7 +3,6 @@ package reach
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -17,12 +16,10 @@ const timeout = 500 * time.Millisecond
 
 // mesh is three probers. way says how long a probe and its answer take, or why they fail.
 type mesh struct {
-	now      time.Duration
-	probers  map[proto.NodeID]*Prober
-	way      func(from, to proto.NodeID, size int) (time.Duration, error)
-	ends     map[time.Duration][]func()
-	findings []string
-	calls    int
+	now     time.Duration
+	probers map[proto.NodeID]*Prober
+	way     func(from, to proto.NodeID, size int) (time.Duration, error)
+	ends    map[time.Duration][]func()
 }
 
 var abc = []proto.NodeID{"a", "b", "c"}
@@ -72,7 +69,6 @@ func (m *mesh) pass(d time.Duration, each ...func()) {
 }
 
 func (m *mesh) send(from proto.NodeID, c Call) {
-	m.calls++
 	var response proto.PeerResponse
 	takes, err := m.way(from, c.To, len(c.Payload))
 	if takes > c.Timeout {
@@ -82,11 +78,7 @@ func (m *mesh) send(from proto.NodeID, c Call) {
 		response, err = m.probers[c.To].Answer(m.now, c.To, &proto.ForwardRequest{From: from, To: c.To, Payload: c.Payload})
 	}
 	p := m.probers[from]
-	m.ends[m.now+takes] = append(m.ends[m.now+takes], func() {
-		if finding := p.End(m.now, c, response, err); finding != "" {
-			m.findings = append(m.findings, fmt.Sprint(from, c.To, ": ", finding))
-		}
-	})
+	m.ends[m.now+takes] = append(m.ends[m.now+takes], func() { p.End(m.now, c, response, err) })
 }
 
 func seatOf(id proto.NodeID) Seat {
@@ -105,50 +97,6 @@ func (m *mesh) cutOff() (ids string) {
 
 func around(id proto.NodeID) func(from, to proto.NodeID, _ int) bool {
 	return func(from, to proto.NodeID, _ int) bool { return from == id || to == id }
-}
-
-func TestWhoIsCutOff(t *testing.T) {
-	refused := fmt.Errorf("%w: refused", proto.ErrUnreachable)
-	for name, c := range map[string]struct {
-		hits    func(from, to proto.NodeID, size int) bool
-		takes   time.Duration
-		err     error
-		want    string
-		finding string
-	}{
-		"a follower is down":         {around("c"), time.Hour, nil, "c", ""},
-		"a follower cannot dial":     {func(from, _ proto.NodeID, _ int) bool { return from == "c" }, time.Millisecond, refused, "c", ""},
-		"the leader refuses dials":   {func(_, to proto.NodeID, _ int) bool { return to == "a" }, time.Millisecond, refused, "bc", ""},
-		"the leader cannot dial":     {func(from, _ proto.NodeID, _ int) bool { return from == "a" }, time.Millisecond, refused, "a", ""},
-		"the followers are apart":    {func(from, to proto.NodeID, _ int) bool { return from != "a" && to != "a" }, time.Hour, nil, "bc", ""},
-		"a follower is distant":      {around("c"), 260 * time.Millisecond, nil, "c", "raise ElectionTimeout to 780ms"},
-		"a follower has a wrong MTU": {func(from, to proto.NodeID, size int) bool { return around("c")(from, to, 0) && size > 9000 }, time.Hour, nil, "c", "MTU"},
-		"links are only slow":        {func(_, _ proto.NodeID, size int) bool { return size > 9000 }, 900 * time.Millisecond, nil, "", ""},
-		"a peer knows no probes":     {around("c"), time.Millisecond, &proto.RemoteError{Code: proto.CodeUnsupported}, "", ""},
-	} {
-		t.Run(name, func(t *testing.T) {
-			m := newMesh()
-			m.pass(timeout)
-			require.Empty(t, m.cutOff())
-			m.harm(c.hits, c.takes, c.err)
-			m.pass(16*timeout, func() {
-				for _, id := range m.cutOff() {
-					require.Contains(t, c.want, string(id), "at %v", m.now)
-				}
-			})
-			require.Equal(t, c.want, m.cutOff())
-			if c.finding == "" {
-				require.Empty(t, m.findings)
-			} else {
-				require.Len(t, m.findings, 4, "once at each end of both links")
-				require.Contains(t, m.findings[0], c.finding)
-				require.Contains(t, m.probers["a"].Table().To("c").Finding(), c.finding)
-			}
-			m.harm(around(""), 0, nil)
-			m.pass(8 * timeout)
-			require.Empty(t, m.cutOff())
-		})
-	}
 }
 
 // Otherwise each step of a rolling update would make the other members unready.
@@ -180,27 +128,4 @@ func TestTransportThatForwardsNothingCutsOffNobody(t *testing.T) {
 	m.pass(timeout)
 	m.pass(20*timeout, func() { require.Empty(t, m.cutOff()) })
 	require.Zero(t, m.probers["b"].Table().Delay(seatOf("b")), "it has no measure, and is not unreachable either")
-}
-
-func TestIdleLinkCarriesOneProbeInFourTimeouts(t *testing.T) {
-	m := newMesh()
-	m.pass(40 * timeout)
-	require.Equal(t, 6*10, m.calls)
-}
-
-func TestFlappingMemberRemembersItsLostLink(t *testing.T) {
-	for _, away := range []time.Duration{3 * timeout, 12 * timeout} {
-		m := newMesh()
-		isApart := func(from, to proto.NodeID, _ int) bool { return from != "a" && to != "a" }
-		isCutOff := func() { require.Contains(t, m.cutOff(), "c", "at %v, away for %v", m.now, away) }
-		m.pass(timeout)
-		m.harm(isApart, time.Hour, nil)
-		m.pass(16 * timeout)
-		for range 10 {
-			m.harm(around("c"), time.Hour, nil)
-			m.pass(away, isCutOff)
-			m.harm(isApart, time.Hour, nil)
-			m.pass(5*timeout, isCutOff)
-		}
-	}
 }

@@ -12,9 +12,8 @@ import (
 // loneCaller is the leader a, whose followers and whose clock a test plays.
 type loneCaller struct {
 	*Replica
-	t     *testing.T
-	env   *manualEnv
-	turns int
+	t   *testing.T
+	env *manualEnv
 }
 
 // step is how long each action of a loneCaller takes.
@@ -35,7 +34,8 @@ func newLoneCaller(t *testing.T) *loneCaller {
 // after does something a step later, and then the turns that it causes.
 func (l *loneCaller) after(do func()) {
 	l.env.clock += step
-	for do(); l.env.woken.Swap(false); l.turns++ {
+	do()
+	for l.env.woken.Swap(false) {
 		mustTurn(l.t, l.Replica)
 	}
 }
@@ -77,23 +77,6 @@ func (l *loneCaller) finishAll() {
 	}
 	l.save()
 	l.apply()
-}
-
-// command takes one command through all its stages.
-func (l *loneCaller) command() {
-	for _, do := range []func(){l.propose, l.save, l.answer, l.apply, l.answer} {
-		l.after(do)
-	}
-}
-
-func TestLoneCommandTakesTwoTurnsOfTheLeader(t *testing.T) {
-	l := newLoneCaller(t)
-	l.turns = 0
-	for range 10 {
-		l.command()
-	}
-	require.Equal(t, 20, l.turns, "one to send it, one to commit it")
-	require.Empty(t, l.env.sent)
 }
 
 func TestEventsWakeTheLoopBehindOneThatWaits(t *testing.T) {

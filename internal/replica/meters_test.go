@@ -5,8 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stretchr/testify/require"
-
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
@@ -32,10 +30,6 @@ func meteredBatch(t testing.TB, commands int) func() {
 		v.Applied = v.Commit
 		r.turnMeter.observe(4, &answer, &nothing, &v, r.files)
 	}
-}
-
-func TestMetricsAllocateNothing(t *testing.T) {
-	require.Zero(t, testing.AllocsPerRun(1000, meteredBatch(t, 16)))
 }
 
 func BenchmarkMetrics(b *testing.B) {

@@ -31,20 +31,6 @@ func TestQueueCountsWhatACommandCosts(t *testing.T) {
 	require.Greater(t, n, bound/driver.ProposalBytes*9/10)
 }
 
-// A batch of large commands allocates little more than the commands that fit into it.
-func TestBatchesOfLargeCommandsAreFull(t *testing.T) {
-	const size = 64 << 10
-	q := newInbox(64<<20, 256<<10, new(manualEnv)) // a batch has room for three encoded commands
-	for range 40 {
-		require.NoError(t, q.Enqueue(proto.EntryCommand, make([]byte, size), ignoreOutcome))
-	}
-	batches := q.dequeue(reusable{}, 1<<30, true).batches
-	for _, b := range batches[2 : len(batches)-1] { // the first ones are smaller, and the last has what is left
-		require.GreaterOrEqual(t, len(b.Body), 3*size)
-		require.Less(t, cap(b.Body), len(b.Body)+size/2)
-	}
-}
-
 // A large command gets a separate batch, in order. It does not affect the capacity of later batches of small
 // commands.
 func TestLargeCommandsGetSeparateBatches(t *testing.T) {

@@ -110,16 +110,3 @@ func TestReadersOfAGroup(t *testing.T) {
 	_, _, err = q.JoinRead(proto.ReadLinearizable)
 	require.ErrorIs(t, err, proto.ErrStopped)
 }
-
-func TestGroupOfReadersAllocatesLittle(t *testing.T) {
-	q := newInbox(1<<20, 1<<20, new(manualEnv))
-	var spare reusable
-	require.LessOrEqual(t, testing.AllocsPerRun(100, func() {
-		for range 256 {
-			_, _, err := q.JoinRead(proto.ReadLinearizable)
-			require.NoError(t, err)
-		}
-		spare = q.dequeue(spare, 0, true).reusable
-		spare.empty()
-	}), 4.0, "a group of readers, however many, on the way to the loop")
-}

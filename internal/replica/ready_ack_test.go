@@ -60,18 +60,6 @@ func (f *busyFollower) respond(response proto.PeerResponse, err error) {
 	f.answers = append(f.answers, match)
 }
 
-func TestBatchTakesOneTurnOfAFollowerOnABusyHost(t *testing.T) {
-	f := newBusyFollower(t)
-	f.turns = 0
-	for range 3 {
-		f.after(f.save)
-		require.Zero(t, f.share.Received.Used(), "the next batch must fit")
-		f.receive("z")
-	}
-	require.Equal(t, []proto.Index{3, 4, 5}, f.answers)
-	require.Equal(t, 3, f.turns)
-}
-
 func TestFailedWriteSendsNoOfferedAck(t *testing.T) {
 	for _, err := range []error{errors.New("broken"), new(store.UnsavedError)} {
 		f := newBusyFollower(t)

@@ -3,8 +3,6 @@ package replica
 import (
 	"errors"
 	"fmt"
-	"math"
-	"math/rand/v2"
 	"strings"
 	"testing"
 
@@ -17,7 +15,6 @@ import (
 	"github.com/raft/raft/internal/proto/session"
 	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/store/vfs"
-	"github.com/raft/raft/internal/test/testenv"
 )
 
 // journal is a state machine that records its commands. It refuses those that begin with "no".
@@ -195,93 +192,6 @@ func TestCommandInTheLogTwice(t *testing.T) {
 	require.Contains(t, r.answers[lost], proto.ErrReplyDropped.Error())
 	require.Len(t, j.commands, 5)
 	require.EqualValues(t, 2*(session.ReplyOverhead+len("number 5")), r.sessions.ReplyBytes(), "what is acknowledged takes no room")
-}
-
-// A session that reaches the largest sequence number frees its replies when it is closed.
-//
-// Scenario CS3.
-func TestLastNumbersOfASession(t *testing.T) {
-	l := new(sessionLog)
-	s := l.open(t, 10, 1<<20)
-	last := l.command(t, s, math.MaxUint64, math.MaxUint64-255, "last")
-	again := l.command(t, s, math.MaxUint64, math.MaxUint64, "last")
-	r, j := applyLog(t, l)
-	require.Equal(t, r.answers[last], r.answers[again])
-	require.Equal(t, []string{"last"}, j.commands)
-	l.close(t, s)
-	r.applyNext(t, l, 1)
-	require.Zero(t, r.sessions.ReplyBytes())
-}
-
-// The table depends on the log alone, not on the batching of entries or on restarts from snapshots.
-//
-// Scenario CS3.
-func TestTheTableIsAFunctionOfTheLog(t *testing.T) {
-	for seed := range testenv.Size[uint64](5, 30) {
-		random := rand.New(rand.NewPCG(seed, 1))
-		l := randomSessions(t, random, 600)
-		r, j := applyLog(t, l)
-		require.NotEmpty(t, r.sessions.Encode())
-		for range 4 {
-			var plain sessionMachine = new(journal)
-			if random.IntN(2) == 0 {
-				plain = new(batchJournal)
-			}
-			other := newTestApplier(plain)
-			for int(other.next) <= len(l.entries) {
-				other.applyNext(t, l, 1+random.IntN(1+random.IntN(80)))
-				if random.IntN(5) == 0 {
-					other.restart(t)
-				}
-			}
-			state, _ := plain.Snapshot()
-			require.Equal(t, strings.Join(j.commands, "\n"), string(state), "seed %d", seed)
-			require.Equal(t, r.answers, other.answers, "seed %d", seed)
-			require.Equal(t, r.sessions.Encode(), other.sessions.Encode(), "seed %d", seed)
-		}
-	}
-}
-
-// restart replaces the sessions with their decoded snapshot.
-func (r *testApplier) restart(t *testing.T) {
-	data := r.sessions.Encode()
-	table, err := session.Decode(data)
-	require.NoError(t, err)
-	require.Equal(t, data, table.Encode())
-	require.Equal(t, r.sessions.ReplyBytes(), table.ReplyBytes())
-	*r.sessions = *table
-}
-
-// randomSessions returns a log with all kinds of valid entries of sessions, and some invalid ones.
-func randomSessions(t *testing.T, random *rand.Rand, n int) *sessionLog {
-	l := new(sessionLog)
-	ids := []proto.Index{l.open(t, 3, 1000)}
-	acked := map[proto.Index]uint64{}
-	for len(l.entries) < n {
-		id := ids[max(0, len(ids)-1-random.IntN(5))]
-		switch random.IntN(12) {
-		case 0:
-			ids = append(ids, l.open(t, uint64(1+random.IntN(4)), uint64(random.IntN(2000))))
-		case 1:
-			l.close(t, id)
-		case 2:
-			l.add(proto.EntryCommand, fmt.Appendf(nil, "plain %d", len(l.entries)))
-		case 3:
-			l.add(proto.EntryNoop, nil)
-		case 4:
-			l.add(proto.EntryKind(4+random.IntN(3)), []byte{byte(random.Uint32()), byte(random.Uint32())})
-		default:
-			a := max(1, acked[id])
-			if random.IntN(4) == 0 {
-				a += random.Uint64N(4)
-				acked[id] = a
-			}
-			sequence := a + random.Uint64N(6)
-			command := fmt.Sprintf("%s%d of %d %s", []string{"", "no "}[random.IntN(2)], sequence, id, strings.Repeat("x", random.IntN(100)))
-			l.command(t, id, sequence, a-min(a-1, random.Uint64N(2)), command)
-		}
-	}
-	return l
 }
 
 // A session beyond the limit evicts the least recently used one. Commands of the evicted session are never

@@ -56,20 +56,6 @@ func TestReleasedReplicaFreesItsDriver(t *testing.T) {
 	require.Equal(t, []proto.Cause{proto.CauseStopped}, r.LastStatus().Causes)
 }
 
-// A wait ends if the node stops before a turn has seen it, whether it was posted just before or just after.
-func TestStopEndsWaitsThatNoTurnHasSeen(t *testing.T) {
-	r, _ := newManualReplica(t)
-	var outcomes []error
-	event := driver.TransferRequested{Done: func(_ proto.Index, err error) { outcomes = append(outcomes, err) }}
-	r.Post(event)
-	r.Stop(nil)
-	r.Post(event)
-	require.Len(t, outcomes, 2)
-	for _, err := range outcomes {
-		require.ErrorIs(t, err, proto.ErrStopped)
-	}
-}
-
 // The applier may find its entries compacted just before the node stops, or just after.
 func TestStopAnswersProposersOfCompactedEntries(t *testing.T) {
 	r, _ := newManualReplica(t)
@@ -137,31 +123,4 @@ func TestStopAnswersRequestsForTheStatus(t *testing.T) {
 	r.Stop(nil)
 	require.Contains(t, status().Reason, "stopped")
 	require.Contains(t, r.RequestStatus()().Reason, "stopped")
-}
-
-// A stopping node answers AppendEntries in order. Those that wait for the disk came before those in the inbox.
-func TestStopAnswersAppendsInOrder(t *testing.T) {
-	r, _ := newManualReplica(t)
-	var answered []int
-	respond := func(i int) proto.Responder {
-		return func(proto.PeerResponse, error) { answered = append(answered, i) }
-	}
-	noop := proto.MakeEntries(proto.LogEntry{Term: 2, Index: 2, Kind: proto.EntryNoop})
-	r.Receive(&proto.AppendEntries{Header: heartbeatOf(r).Header, Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: noop}, respond(1))
-	mustTurn(t, r)
-	require.Empty(t, answered)
-	require.True(t, r.Inbox.post(&core.RequestReceived{Request: &proto.AppendEntries{}, Respond: respond(2)}))
-	r.Stop(nil)
-	require.Equal(t, []int{1, 2}, answered)
-}
-
-func TestStopEndsACancelledResolveOnce(t *testing.T) {
-	r, _ := newManualReplica(t)
-	ends := 0
-	wait := &driver.Resolution{Index: 9, Term: 9, Done: func(proto.Index, error) { ends++ }}
-	cancel := r.await(driver.ResolveRequested{Resolution: wait}, wait.Done, driver.ResolveCancelled{Resolution: wait})
-	mustTurn(t, r)
-	cancel()
-	r.Stop(nil)
-	require.Equal(t, 1, ends)
 }

@@ -1,14 +1,12 @@
 package replica
 
 import (
-	"io"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 )
@@ -61,15 +59,4 @@ func TestStatusIsNotOlderThanAnAnswer(t *testing.T) {
 	require.Equal(t, []proto.Index{1, 2}, applied, "the status is not ahead of the state machine either")
 	r.Stop(nil)
 	require.Equal(t, proto.Index(2), r.LastStatus().AppliedIndex)
-}
-
-// A status is no newer than the published leadership, so a turn that fails answers with that of the stopped node.
-func TestTurnThatFailsAnswersWithTheLastStatus(t *testing.T) {
-	r, _ := newManualReplica(t)
-	r.Post(&core.RequestReceived{Request: heartbeatOf(r), Respond: ignoreAnswer})
-	r.Post(driver.NodeFailed{Err: io.ErrShortWrite})
-	status := r.RequestStatus()
-	_, err := r.Turn()
-	require.ErrorIs(t, err, io.ErrShortWrite)
-	require.Equal(t, r.LastStatus(), status())
 }

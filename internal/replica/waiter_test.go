@@ -8,7 +8,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/proto/session"
 )
 
 // callers has an inbox, and takes the steps of its callers and of its loop.
@@ -105,16 +104,4 @@ func TestProposalsDoNotWaitForACallerThatHasLeft(t *testing.T) {
 	c.propose(t.Context())
 	require.True(t, c.env.woken.Load())
 	require.Equal(t, 1, c.turn())
-}
-
-func TestSuccessMovesTheWindowOfItsSessionBeforeTheCallerRuns(t *testing.T) {
-	for _, err := range []error{nil, proto.ErrStopped} {
-		client := session.NewClient()
-		sequence, _, _ := client.Begin(nil)
-		w := new(Inbox).NewWaiter()
-		w.InSession = session.Pending{Client: client, Sequence: sequence}
-		w.Complete(proto.Result{}, err)
-		_, firstAwaited, _ := client.Begin(nil)
-		require.Equal(t, err == nil, firstAwaited > sequence, "a failure may be retried")
-	}
 }

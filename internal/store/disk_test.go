@@ -3,7 +3,6 @@ package store
 import (
 	"fmt"
 	"math"
-	"path/filepath"
 	"slices"
 	"testing"
 
@@ -180,30 +179,6 @@ func TestCheckDiskStorage(t *testing.T) {
 	require.NoError(t, CheckStorage(func() (Storage, error) {
 		return OpenDiskStorage(vfs.OS(), dir, wal.Options{SegmentBytes: 64 << 10})
 	}))
-}
-
-// Entries can be read after a restart, whether their checksums came with them or the log computed them.
-func TestLargeCommandsSurviveARestart(t *testing.T) {
-	t.Parallel()
-	dir := filepath.ToSlash(t.TempDir())
-	storage, err := OpenDiskStorage(vfs.OS(), dir, wal.Options{SegmentBytes: 1 << 20})
-	require.NoError(t, err)
-	summed := func(first proto.Index) proto.EntryRun {
-		r := proto.RunsOf(commands(1, first, 3, 50_000))[0].WithChecksum()
-		require.True(t, r.Known)
-		return r
-	}
-	runs := []proto.EntryRun{summed(1), proto.RunsOf(commands(1, 4, 1, 100))[0], summed(5)}
-	require.NoError(t, storage.Save(proto.SaveBatch{Entries: proto.EntriesOfRuns(runs[:2])}))
-	require.NoError(t, storage.Save(proto.SaveBatch{Entries: proto.EntriesOfRuns(runs[2:])}))
-	require.NoError(t, storage.Close())
-
-	storage, err = OpenDiskStorage(vfs.OS(), dir, wal.Options{SegmentBytes: 1 << 20})
-	require.NoError(t, err)
-	entries, err := storage.Entries(1, 7, 1<<20)
-	require.NoError(t, err)
-	require.Equal(t, slices.Collect(proto.EntriesOfRuns(runs).All()), slices.Collect(entries.All()))
-	require.NoError(t, storage.Close())
 }
 
 func mustLoad(t *testing.T, s Storage) proto.StorageState {

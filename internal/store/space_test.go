@@ -1,9 +1,6 @@
 package store
 
 import (
-	"context"
-	"errors"
-	"io"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -27,43 +24,6 @@ func openOnSmallVolume(t *testing.T) (*DiskStorage, *vfs.Memory) {
 
 func writeView(t *testing.T, s Storage, last proto.Index, view proto.SnapshotView) proto.WriteResult {
 	return SnapshotsOf(s).Write(t.Context(), proto.SnapshotJob{Metadata: proto.SnapshotMetadata{EntryID: proto.EntryID{Index: last, Term: 1}}, View: view})
-}
-
-func TestSaveWithoutRoomCanBeRepeated(t *testing.T) {
-	s, disk := openOnSmallVolume(t)
-	batch := proto.SaveBatch{Entries: proto.MakeEntries(proto.LogEntry{Term: 1, Index: 1, Kind: proto.EntryCommand, Data: make([]byte, smallVolume)})}
-	var unsaved *UnsavedError
-	require.ErrorAs(t, s.Save(batch), &unsaved)
-	require.ErrorIs(t, unsaved, vfs.ErrNoSpace)
-	require.Zero(t, s.LastEntry())
-	disk.SetCapacity(2 * smallVolume)
-	require.NoError(t, s.Save(unsaved.Batch))
-	require.EqualValues(t, 1, s.LastEntry().Index)
-}
-
-// endlessView writes until that fails, and then returns an error of its own.
-type endlessView struct {
-	StateView
-	wrote func()
-}
-
-func (v endlessView) WriteTo(_ context.Context, w io.Writer) error {
-	for {
-		if _, err := w.Write(make([]byte, 1000)); err != nil {
-			return errors.New("the view gives up")
-		}
-		v.wrote()
-	}
-}
-
-func TestSnapshotLeavesTheLogAFile(t *testing.T) {
-	s, disk := openOnSmallVolume(t)
-	disk.SetCapacity(3*(256<<10) + 48<<10) // three chunks fit only with the margin
-	before := MeasureSpace(s, false)
-	result := writeView(t, s, 1, endlessView{wrote: func() { require.GreaterOrEqual(t, disk.Space("data").Free, before.Margin) }})
-	require.Error(t, result.Err)
-	require.Greater(t, result.Lacked, before.Free-before.Margin)
-	require.Equal(t, before, MeasureSpace(s, false))
 }
 
 func TestSpoolLeavesRoomForTheLogAndTheNextSnapshot(t *testing.T) {

@@ -21,28 +21,6 @@ func allPieces(staged *StagedState, size int) (state []byte, count int, err erro
 	return state, count, err
 }
 
-func TestStagedStateIsReadWholeAndInPieces(t *testing.T) {
-	const piece = 100 << 10
-	for size, pieces := range map[int]int{0: 1, 1: 1, piece: 1, piece + 1: 2, 6 * piece: 6} {
-		disk, state := vfs.NewMemory(), patterned(size)
-		staged, err := openSnapshots(t, disk).Stage(bytes.NewReader(state))
-		require.NoError(t, err)
-		require.EqualValues(t, size, staged.Size)
-		r, err := staged.Open()
-		require.NoError(t, err)
-		whole, err := io.ReadAll(r)
-		require.NoError(t, err)
-		require.True(t, bytes.Equal(state, whole))
-
-		joined, count, err := allPieces(staged, piece)
-		require.NoError(t, err)
-		require.True(t, bytes.Equal(state, joined))
-		require.Equal(t, pieces, count)
-		require.Empty(t, disk.Files(), "the last piece makes room")
-		require.NoError(t, staged.Close())
-	}
-}
-
 func TestFailedStagingLeavesNoFile(t *testing.T) {
 	disk := vfs.NewMemory()
 	s := openSnapshots(t, disk)

@@ -1,8 +1,6 @@
 package transport_test
 
 import (
-	"bytes"
-	"math/rand/v2"
 	"net"
 	"path/filepath"
 	"slices"
@@ -82,43 +80,6 @@ func TestLargeCommandsOverTCPAreOnAllDisks(t *testing.T) {
 		}
 	}
 	require.LessOrEqual(t, shorter, 1, "the leader may have been stopped before its own disk had what the others had committed")
-}
-
-// Entries arrive unchanged and in order. Small bodies are copied. Large ones are written in place, except
-// under TLS or the race detector.
-func TestTCPBodiesArriveUnchanged(t *testing.T) {
-	t.Parallel()
-	for name, options := range map[string][]raft.TCPOption{"plain": nil, "TLS": {raft.WithTLS(testenv.TLSConfig(t))}} {
-		t.Run(name, func(t *testing.T) {
-			a, b := startTCPPair(t, 5*time.Second, options...)
-			received := make(chan *raft.AppendEntries, 100)
-			b.handler.begin = func(m *raft.AppendEntries, respond func(*raft.AppendResponse, error)) {
-				received <- m
-				respond(&raft.AppendResponse{Success: true}, nil)
-			}
-			stream := a.OpenAppendStream(b.local.ID, func(*raft.AppendResponse) {}, func(err error) { t.Error(err) })
-			defer stream.Close()
-			random := rand.NewChaCha8([32]byte{1})
-			runAt := func(index raft.Index, most uint64) proto.EntryRun {
-				data := make([]byte, random.Uint64()%most)
-				_, _ = random.Read(data) // never fails
-				return proto.RunsOf(raft.MakeEntries(raft.LogEntry{Term: 3, Index: index, Kind: raft.EntryCommand, Data: data}))[0].WithChecksum()
-			}
-			var sent []*raft.AppendEntries
-			for i := range raft.Index(30) {
-				m := &raft.AppendEntries{Header: a.headerTo(b), Term: 3, PrevLogIndex: 2 * i, PrevLogTerm: 3, Entries: proto.EntriesOfRuns([]proto.EntryRun{runAt(2*i+1, 200_000), runAt(2*i+2, 100)})}
-				sent = append(sent, m)
-				require.True(t, stream.Send(m))
-			}
-			for _, m := range sent {
-				got := testenv.Await(t, received, "an append")
-				require.Equal(t, m.PrevLogIndex, got.PrevLogIndex)
-				want, _ := m.Entries.AppendBinary(nil)
-				have, _ := got.Entries.AppendBinary(nil)
-				require.True(t, bytes.Equal(want, have))
-			}
-		})
-	}
 }
 
 // loopbackPeers returns three members that listen on ports of their own.

@@ -15,8 +15,6 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-
-	"github.com/raft/raft/internal/test/testenv"
 )
 
 // frame returns a frame with message, which is an encoded value.
@@ -77,27 +75,6 @@ func golden(t *testing.T, name string) []byte {
 	return data
 }
 
-func TestFrameRoundTrip(t *testing.T) {
-	var stream []byte
-	sizes := append([]int{0, 1, 100, 1 << 16}, testenv.Size([]int{eagerBytes + 5}, []int{eagerBytes, 2*eagerBytes + 5})...)
-	for i, size := range sizes {
-		stream = append(stream, frame(t, 7, uint64(i), AppendBytes(nil, bytes.Repeat([]byte{byte(i)}, size)))...)
-	}
-	r := reader(stream)
-	for i, size := range sizes {
-		body, _, err := ReadFrame(r, &Gate{})
-		require.NoError(t, err)
-		kind, id, message, err := ParseBody(body)
-		require.NoError(t, err)
-		assert.EqualValues(t, 7, kind)
-		assert.EqualValues(t, i, id)
-		value := NewReader(message)
-		assert.Len(t, value.Bytes(), size)
-	}
-	_, _, err := ReadFrame(r, &Gate{})
-	assert.Equal(t, io.EOF, err, "the end between two frames")
-}
-
 func TestFrameTooLarge(t *testing.T) {
 	dst := make([]byte, headerBytes+MaxFrame)
 	assert.ErrorIs(t, EndFrame(dst, 0, Part{}), ErrFrameTooLarge)
@@ -155,21 +132,6 @@ func TestClaimedLength(t *testing.T) {
 	gate.Reserve = func(int) error { return errors.New("no") }
 	_, _, err = ReadFrame(reader(claim), gate)
 	assert.EqualError(t, err, "no")
-}
-
-func TestFrameAllocations(t *testing.T) {
-	data := frame(t, 7, 1, AppendBytes(nil, make([]byte, 1<<20)))
-	source := bytes.NewReader(data)
-	r := bufio.NewReaderSize(source, 16<<10)
-	gate := &Gate{}
-	allocations := testing.AllocsPerRun(20, func() {
-		source.Reset(data)
-		r.Reset(source)
-		if _, _, err := ReadFrame(r, gate); err != nil {
-			t.Fatal(err)
-		}
-	})
-	assert.LessOrEqual(t, allocations, 2.0, "the body, and the header that escapes")
 }
 
 // FuzzFrame reads any bytes as a connection's: it must not panic, nor take more

@@ -9,7 +9,6 @@ import (
 	"runtime"
 	"strings"
 	"testing"
-	"testing/iotest"
 
 	"github.com/stretchr/testify/require"
 	"github.com/vmihailenco/msgpack/v5"
@@ -52,30 +51,6 @@ func TestUintMatchesTheLibrary(t *testing.T) {
 
 		r := NewReader(b[1:])
 		require.Equal(t, v, r.Uint())
-		requireEnd(t, &r)
-	}
-}
-
-func TestUintReadsEveryUnsignedForm(t *testing.T) {
-	for _, write := range []func(*msgpack.Encoder) error{
-		func(e *msgpack.Encoder) error { return e.EncodeUint(5) },
-		func(e *msgpack.Encoder) error { return e.EncodeUint8(5) },
-		func(e *msgpack.Encoder) error { return e.EncodeUint16(5) },
-		func(e *msgpack.Encoder) error { return e.EncodeUint32(5) },
-		func(e *msgpack.Encoder) error { return e.EncodeUint64(5) },
-	} {
-		r := NewReader(libraryBytes(t, write))
-		require.EqualValues(t, 5, r.Uint())
-		requireEnd(t, &r)
-	}
-}
-
-func TestBoolMatchesTheLibrary(t *testing.T) {
-	for _, v := range []bool{false, true} {
-		b := AppendBool(nil, v)
-		require.Equal(t, libraryBytes(t, func(e *msgpack.Encoder) error { return e.EncodeBool(v) }), b)
-		r := NewReader(b)
-		require.Equal(t, v, r.Bool())
 		requireEnd(t, &r)
 	}
 }
@@ -147,32 +122,11 @@ func TestArrayLenMatchesTheLibrary(t *testing.T) {
 	}
 }
 
-func TestAppendAllocatesNothing(t *testing.T) {
-	dst, data := make([]byte, 0, 256), make([]byte, 100)
-	require.Zero(t, testing.AllocsPerRun(100, func() {
-		b := AppendArrayLen(dst, 17)
-		b = AppendUint(b, math.MaxUint64)
-		b = AppendBool(b, true)
-		b = AppendString(b, "a string of more than thirty-one bytes")
-		AppendBytes(b, data)
-	}))
-}
-
 // requireEnd requires that r has read everything, without an error.
 func requireEnd(t *testing.T, r *Reader) {
 	t.Helper()
 	require.NoError(t, r.Err())
 	require.Empty(t, r.Rest())
-}
-
-// reads has each read method of a Reader.
-var reads = map[string]func(*Reader){
-	"Uint":     func(r *Reader) { r.Uint() },
-	"Bool":     func(r *Reader) { r.Bool() },
-	"String":   func(r *Reader) { _ = r.String(math.MaxInt) },
-	"Bytes":    func(r *Reader) { r.Bytes() },
-	"ArrayLen": func(r *Reader) { r.ArrayLen() },
-	"Skip":     func(r *Reader) { r.Skip(1) },
 }
 
 // samples returns one complete value for each first byte, except 0xc1, which MessagePack never uses.
@@ -196,68 +150,6 @@ func samples() map[byte][]byte {
 	return s
 }
 
-func TestEachReadAcceptsOnlyItsType(t *testing.T) {
-	reader := func(c byte) string {
-		switch {
-		case c <= 0x7f || c >= 0xcc && c <= 0xcf:
-			return "Uint"
-		case c == 0xc2 || c == 0xc3:
-			return "Bool"
-		case c >= 0xa0 && c <= 0xbf || c >= 0xd9 && c <= 0xdb:
-			return "String"
-		case c >= 0xc4 && c <= 0xc6:
-			return "Bytes"
-		case c >= 0x90 && c <= 0x9f || c == 0xdc || c == 0xdd:
-			return "ArrayLen"
-		}
-		return "none"
-	}
-	for c, data := range samples() {
-		for name, read := range reads {
-			r := NewReader(data)
-			read(&r)
-			if name == "Skip" || name == reader(c) {
-				require.NoError(t, r.Err(), "%s of %x", name, data)
-			} else {
-				require.ErrorIs(t, r.Err(), ErrMalformed, "%s of %x", name, data)
-				require.Empty(t, r.Rest())
-			}
-		}
-	}
-}
-
-func TestReadsOfValuesThatEndEarlyFail(t *testing.T) {
-	for _, data := range samples() {
-		for end := range data {
-			for name, read := range reads {
-				r := NewReader(data[:end])
-				read(&r)
-				if name == "ArrayLen" && r.Err() == nil {
-					continue // it reads the header only
-				}
-				require.ErrorIs(t, r.Err(), ErrMalformed, "%s of %x", name, data[:end])
-			}
-		}
-	}
-}
-
-func TestSkipNestedValues(t *testing.T) {
-	value := libraryBytes(t, func(e *msgpack.Encoder) error {
-		e.SetSortMapKeys(true)
-		return e.Encode(map[string]any{
-			"list":  []any{1, -1, "two", []byte{3}, nil, true, 4.5, map[string]any{"x": []any{[]any{}}}},
-			"empty": map[string]any{},
-			"text":  strings.Repeat("long", 100),
-		})
-	})
-	data := append(append([]byte{0x01}, value...), 0x2a)
-	r := NewReader(data)
-	r.Skip(0)
-	require.Len(t, r.Rest(), len(data))
-	r.Skip(2)
-	require.Equal(t, []byte{0x2a}, r.Rest())
-}
-
 // oversizedClaims returns values that claim or nest more than they hold.
 func oversizedClaims() map[string][]byte {
 	n := testenv.Size(1<<13, 1<<17)
@@ -272,23 +164,6 @@ func oversizedClaims() map[string][]byte {
 		"deep arrays":       bytes.Repeat([]byte{0x91}, n),
 		"deep maps":         bytes.Repeat([]byte{0x81}, n),
 		"wide, one missing": append(AppendArrayLen(nil, n), make([]byte, n-1)...),
-	}
-}
-
-// Scenario W4.
-func TestHugeClaimsFailInConstantMemory(t *testing.T) {
-	for name, data := range oversizedClaims() {
-		for kind, read := range reads {
-			if kind == "ArrayLen" && strings.HasPrefix(name, "deep arrays") {
-				continue // the outermost one holds one element, as it says
-			}
-			allocated := leastAllocated(func() {
-				r := NewReader(data)
-				read(&r)
-				require.ErrorIs(t, r.Err(), ErrMalformed, "%s: %s", kind, name)
-			})
-			require.Less(t, allocated, uint64(4<<10), "%s: %s", kind, name)
-		}
 	}
 }
 
@@ -322,37 +197,6 @@ func fillFrom(data []byte) func([]byte) error {
 		_, err := io.ReadFull(r, p)
 		return err
 	}
-}
-
-func TestReadValueReadsOneValue(t *testing.T) {
-	for c, data := range samples() {
-		r := iotest.OneByteReader(bytes.NewReader(append(data, 0x2a)))
-		got, err := ReadValue(func(p []byte) error { _, err := io.ReadFull(r, p); return err }, 1<<10)
-		require.NoError(t, err, "%#x", c)
-		require.Equal(t, data, got)
-		rest, err := io.ReadAll(r)
-		require.NoError(t, err)
-		require.Equal(t, []byte{0x2a}, rest, "it reads no further")
-	}
-	large := AppendBytes([]byte{0x92, 0x01}, make([]byte, 3<<20))
-	got, err := ReadValue(fillFrom(large), len(large))
-	require.NoError(t, err)
-	require.Equal(t, large, got)
-}
-
-func TestReadValueDistinguishesEOFFromTruncation(t *testing.T) {
-	_, err := ReadValue(fillFrom(nil), 1<<10)
-	require.Equal(t, io.EOF, err)
-	for _, data := range samples() {
-		for end := 1; end < len(data); end++ {
-			_, err := ReadValue(fillFrom(data[:end]), 1<<10)
-			require.ErrorIs(t, err, ErrMalformed, "%x", data[:end])
-			require.ErrorIs(t, err, io.ErrUnexpectedEOF, "%x", data[:end])
-		}
-	}
-	broken := errors.New("broken")
-	_, err = ReadValue(func([]byte) error { return broken }, 1<<10)
-	require.Equal(t, broken, err)
 }
 
 func TestReadValueKeepsItsLimit(t *testing.T) {

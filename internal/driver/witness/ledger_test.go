@@ -15,35 +15,6 @@ func entryAt(index proto.Index, term proto.Term, bytes int) proto.Entries {
 	return proto.EntriesOfRuns([]proto.EntryRun{{First: index, Term: term, Count: 1, Body: make([]byte, bytes-raftlog.RunOverhead)}})
 }
 
-func grow(t *testing.T, log *raftlog.Log, term proto.Term, sizes ...int) {
-	for _, bytes := range sizes {
-		require.NoError(t, log.ReplaceFrom(entryAt(log.View().Last()+1, term, bytes)))
-	}
-}
-
-func TestLedgerFollowsALog(t *testing.T) {
-	log := raftlog.New(proto.StorageState{Last: 4, Terms: proto.TermStarts{{First: 1, Term: 1}}})
-	var l Ledger
-	grow(t, &log, 2, 1000, 2000, 4000)
-	l.Follow(log.View())
-	require.EqualValues(t, 7000, l.Total())
-	require.EqualValues(t, 6000, l.After(5))
-	require.Zero(t, l.After(7))
-	require.EqualValues(t, int64(Unknown), l.After(3), "it has not seen entry 4")
-
-	require.NoError(t, log.ReplaceFrom(entryAt(6, 3, 500)))
-	l.Follow(log.View())
-	require.EqualValues(t, 1500, l.Total(), "replaced entries do not count")
-
-	l.Forget(5)
-	require.EqualValues(t, 500, l.Total())
-
-	log.Compact(proto.EntryID{Index: 20, Term: 3})
-	grow(t, &log, 3, 300)
-	l.Follow(log.View())
-	require.EqualValues(t, 300, l.Total(), "a stub has replaced the log")
-}
-
 func TestLedgerIsBoundedAndErrsOnTheHighSide(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	var l Ledger

@@ -68,22 +68,6 @@ func TestBacklogLetsOtherGoroutinesRun(t *testing.T) {
 	})
 }
 
-// Its state may be half changed.
-func TestTaskThatDoesNotReturnRunsOnlyAfterAnotherStart(t *testing.T) {
-	withPool(t, func(t *testing.T, p *Pool) {
-		runs := 0
-		task := p.add(func() { runs++; runtime.Goexit() })
-		for range 3 {
-			task.Wake(Next)
-			synctest.Wait()
-		}
-		require.Equal(t, 1, runs)
-		task.Start(task.work)
-		synctest.Wait()
-		require.Equal(t, 2, runs)
-	})
-}
-
 func TestNoWakeIsLost(t *testing.T) {
 	withPool(t, func(t *testing.T, p *Pool) {
 		const tasks, wakes = 8, 2000

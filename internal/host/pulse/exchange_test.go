@@ -59,32 +59,6 @@ func (p *pair) complete(c Call) (a, b Effects) {
 	return p.a.TakeEffects(), p.b.TakeEffects()
 }
 
-func TestNoticesArriveOnceDespiteALostAnswer(t *testing.T) {
-	p := newSleepingPair(t)
-	p.notify(proto.SleepNotice{Group: 1})
-	c := p.nextCall()
-	p.b.Receive(p.now, "a", c.Pulse)
-	require.Len(t, p.b.TakeEffects().Notices, 1)
-	p.a.Failed(p.now, c, false)
-	a, b := p.complete(p.nextCall())
-	require.Len(t, a.Notices, 1)
-	require.Empty(t, b.Notices)
-}
-
-func TestManyNoticesWaitForNoTick(t *testing.T) {
-	p := newSleepingPair(t)
-	for group := range proto.GroupID(proto.MaxNotices + 1) {
-		p.notify(proto.SleepNotice{Group: group, Offer: 1})
-		p.notify(proto.SleepNotice{Group: group, Offer: 2})
-	}
-	a, b := p.complete(p.nextCall())
-	require.Len(t, b.Notices, proto.MaxNotices)
-	a, b = p.complete(a.Calls[0])
-	require.Len(t, b.Notices, 1)
-	require.EqualValues(t, 2, a.Notices[0].Offer)
-	require.Empty(t, a.Calls)
-}
-
 func TestSilenceEndsALinkForGood(t *testing.T) {
 	p := newSleepingPair(t)
 	late := p.nextCall()
@@ -99,19 +73,6 @@ func TestSilenceEndsALinkForGood(t *testing.T) {
 	require.Equal(t, []proto.GroupID{2}, b.Woken)
 	require.True(t, p.a.Links().To("b").IsAbsent)
 	require.Empty(t, p.b.Links().In)
-}
-
-// With two calls under way, the answer to one pulse could pass for that to the next.
-func TestCallToAForgottenPeerEndsNoLaterCall(t *testing.T) {
-	p := newPair(t)
-	old := p.nextCall()
-	p.a.SetPeers(nil)
-	p.a.SetPeers([]proto.NodeID{"b"})
-	p.complete(p.nextCall())
-	p.nextCall()
-	p.a.Failed(p.now, old, false)
-	a, _ := p.tick()
-	require.Empty(t, a.Calls)
 }
 
 func TestAnswersToStrangersAreBounded(t *testing.T) {

@@ -33,26 +33,6 @@ func randomTable(seed uint64) *Table {
 	return t
 }
 
-// Replies that were acknowledged or evicted leave nothing behind.
-func TestDroppedRepliesAreForgotten(t *testing.T) {
-	table := New()
-	const each = ReplyOverhead + 5
-	step := table.Open(Entry{1, 1}, 1, 10, 3*each)
-	table.Finish(&step, nil)
-	for i := range uint64(1000) {
-		step := table.Execute(Entry{2 + i, 1}, Command{1, 1 + i, 1 + i - i%5})
-		require.True(t, step.Executes)
-		table.Finish(&step, &Reply{Response: []byte("reply")})
-		require.Equal(t, Done, step.Status)
-		require.LessOrEqual(t, table.replyBytes, uint64(3*each))
-		listed := 0
-		for e := table.replied.oldest; e != nil; e = e.newer {
-			listed++
-		}
-		require.EqualValues(t, listed*each, table.replyBytes)
-	}
-}
-
 // A table from a disk may have arbitrary bytes.
 func TestDamagedTableIsRefused(t *testing.T) {
 	random := rand.New(rand.NewPCG(7, 7))

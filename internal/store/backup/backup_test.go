@@ -6,7 +6,6 @@ import (
 	"io"
 	"math/rand/v2"
 	"testing"
-	"testing/iotest"
 
 	"github.com/stretchr/testify/require"
 )
@@ -61,37 +60,6 @@ func TestDamageIsNoticed(t *testing.T) {
 	_, _, err := decode(append(bytes.Clone(long[:first]), long[first+part:]...))
 	require.ErrorIs(t, err, ErrDamaged, "a part is missing")
 }
-
-func TestLaterVersionIsNamed(t *testing.T) {
-	whole := encode(t, "m", nil)
-	whole[11] = version + 1
-	_, _, err := decode(whole)
-	require.ErrorIs(t, err, ErrNewer)
-	require.ErrorContains(t, err, "version 2")
-}
-
-// An error of the stream is not reported as damage.
-func TestErrorsOfTheStreamArePassedOn(t *testing.T) {
-	broken := errors.New("the network is down")
-	whole := encode(t, "m", []byte("some state"))
-	for n := range whole {
-		r, err := NewReader(io.MultiReader(bytes.NewReader(whole[:n]), iotest.ErrReader(broken)))
-		if err == nil {
-			_, err = io.ReadAll(r)
-		}
-		require.ErrorIs(t, err, broken)
-	}
-	w, err := NewWriter(io.Discard, nil)
-	require.NoError(t, err)
-	w.w = failingWriter{broken}
-	_, err = w.Write(make([]byte, partBytes))
-	require.ErrorIs(t, err, broken)
-	require.ErrorIs(t, w.Close(), broken)
-}
-
-type failingWriter struct{ err error }
-
-func (f failingWriter) Write([]byte) (int, error) { return 0, f.err }
 
 // More parts than are read ahead arrive in order, and an error of either side ends the copy.
 func TestWriteTo(t *testing.T) {

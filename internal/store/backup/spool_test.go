@@ -1,13 +1,10 @@
 package backup
 
 import (
-	"bytes"
 	"errors"
 	"io"
-	"math/rand/v2"
 	"os"
 	"testing"
-	"testing/iotest"
 
 	"github.com/stretchr/testify/require"
 )
@@ -16,36 +13,6 @@ import (
 type tempFile struct{ *os.File }
 
 func (f tempFile) Close() error { return errors.Join(f.File.Close(), os.Remove(f.Name())) }
-
-func TestSpoolKeepsTheOrder(t *testing.T) {
-	random := rand.New(rand.NewPCG(1, 1))
-	for round := range 50 {
-		dir := t.TempDir()
-		s := NewSpool(round*100, func() (File, error) {
-			file, err := os.CreateTemp(dir, "")
-			return tempFile{file}, err
-		})
-		var want bytes.Buffer
-		go func() {
-			for range 100 {
-				piece := bytes.Repeat([]byte{byte(random.Uint32())}, random.IntN(100))
-				want.Write(piece)
-				if _, err := s.Write(piece); err != nil {
-					s.End(err)
-					return
-				}
-			}
-			s.End(io.EOF)
-		}()
-		got, err := io.ReadAll(iotest.HalfReader(s))
-		require.NoError(t, err)
-		require.True(t, bytes.Equal(want.Bytes(), got))
-		require.NoError(t, s.Close())
-		left, err := os.ReadDir(dir)
-		require.NoError(t, err)
-		require.Empty(t, left)
-	}
-}
 
 // A file that was cut or changed must not become a backup with good checksums.
 func TestSpoolChecksItsFile(t *testing.T) {

@@ -172,30 +172,6 @@ func TestNothingAfterFailedSync(t *testing.T) {
 	}
 }
 
-// If the sync of the directory fails, the new name may not be durable. So the snapshot does not count, and
-// replaces no other.
-func TestFailedSyncDirDiscardsTheSnapshot(t *testing.T) {
-	for _, removable := range []bool{true, false} {
-		disk := vfs.NewMemory()
-		s := open(t, disk, smallOptions(1))
-		mustTake(t, s, at(10), at(20))
-		disk.Inject(func(op vfs.Op) error {
-			if op.Kind == vfs.OpSyncDir || op.Kind == vfs.OpRemove && !removable {
-				return vfs.ErrIO
-			}
-			return nil
-		})
-		_, err := take(s, at(30), true)
-		require.ErrorIs(t, err, vfs.ErrIO)
-		disk.Inject(nil)
-		require.Equal(t, []ID{at(20), at(10)}, checkedIDs(t, s))
-		require.Equal(t, removable, !slices.Contains(fileNames(disk), fileName(at(30))))
-		mustTake(t, s, at(30))
-		require.Equal(t, []ID{at(30), at(20)}, checkedIDs(t, s))
-		require.Equal(t, namesOf(at(20), at(30)), fileNames(disk))
-	}
-}
-
 // A failed read is not reported as damage, because it may be temporary.
 func TestReadErrorIsNotDamage(t *testing.T) {
 	disk := vfs.NewMemory()

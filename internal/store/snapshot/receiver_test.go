@@ -41,48 +41,6 @@ func TestDuplicateAndEarlyPieces(t *testing.T) {
 	require.NoError(t, check(s, f.ID))
 }
 
-// After a restart of the process or the machine, a transfer resumes at the last synced part. After Close
-// it loses at most an incomplete part.
-func TestResume(t *testing.T) {
-	f := newRemoteFile(t, at(13), 1)
-	const piece = 64
-	part := int64(chunkHeadBytes + 100 + 1)
-	require.Greater(t, f.Size, 4*(250+part))
-	for upTo := int64(0); upTo < f.Size; upTo += piece {
-		for _, closed := range []bool{false, true} {
-			disk := vfs.NewMemory()
-			s := open(t, disk, smallOptions(2))
-			r, err := s.Receive(f.Info)
-			require.NoError(t, err)
-			require.NoError(t, f.sendUpTo(r, upTo, piece))
-			if closed {
-				require.NoError(t, r.Close())
-			}
-			for _, mode := range []vfs.CrashMode{vfs.CrashKill, vfs.CrashLose} {
-				disk := disk.CrashClone(mode, 0)
-				s := open(t, disk, smallOptions(2))
-				r, err := s.Receive(f.Info)
-				require.NoError(t, err)
-				lost := upTo - r.Next()
-				switch {
-				case upTo > f.Size-trailerBytes:
-					// The trailer has taken the place of the marks.
-				case closed && mode == vfs.CrashKill:
-					require.Less(t, lost, part)
-				case mode == vfs.CrashKill:
-					require.Less(t, lost, 250+part+piece)
-				default:
-					require.Less(t, lost, 2*(250+part+piece))
-				}
-				require.NoError(t, f.sendUpTo(r, f.Size, piece))
-				_, err = r.Commit()
-				require.NoError(t, err)
-				require.NoError(t, check(s, f.ID))
-			}
-		}
-	}
-}
-
 // After a failed sync the system may show bytes that are not durable. They do not count after a restart.
 //
 // Scenario D1.

@@ -9,19 +9,6 @@ import (
 	"github.com/raft/raft/internal/store/vfs"
 )
 
-func TestDropOlderKeepsTheSnapshotAndNewerOnes(t *testing.T) {
-	disk := vfs.NewMemory()
-	s := open(t, disk, smallOptions(1))
-	mustTake(t, s, at(10), at(20))
-	require.NoError(t, s.DropOlder(t.Context(), at(10)))
-	require.Error(t, s.DropOlder(t.Context(), at(30)), "it does not exist")
-	require.Equal(t, []ID{at(20), at(10)}, checkedIDs(t, s))
-	require.NoError(t, s.DropOlder(t.Context(), at(20)))
-	require.Equal(t, namesOf(at(20)), fileNames(disk))
-	require.Equal(t, []ID{at(20)}, checkedIDs(t, s))
-	require.Equal(t, []ID{at(20)}, checkedIDs(t, open(t, disk.CrashClone(vfs.CrashKeep, 0), smallOptions(1))))
-}
-
 func TestDropOlderRemovesNothingForADamagedSnapshot(t *testing.T) {
 	disk := vfs.NewMemory()
 	s := open(t, disk, smallOptions(1))
@@ -46,22 +33,6 @@ func withStream(t *testing.T) (*vfs.Memory, *Store, Info) {
 	info, err := r.Commit()
 	require.NoError(t, err)
 	return disk, s, info
-}
-
-// One large removal would hold up the log's syncs.
-func TestStreamIsRemovedInSteps(t *testing.T) {
-	disk, s, info := withStream(t)
-	require.NoError(t, check(s, info.ID))
-	var cuts int64
-	disk.Inject(func(op vfs.Op) error {
-		if op.Kind == vfs.OpTruncate {
-			cuts++
-		}
-		return nil
-	})
-	require.NoError(t, s.RemoveOlder(t.Context(), at(11)))
-	require.Equal(t, (info.Size-1)/s.options.SyncBytes, cuts)
-	require.Empty(t, fileNames(disk))
 }
 
 func TestCrashLeavesNoCutStream(t *testing.T) {

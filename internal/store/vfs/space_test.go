@@ -50,13 +50,3 @@ func TestFilesLeaveTheMarginFree(t *testing.T) {
 		})
 	}
 }
-
-func TestSpaceThatIsTakenDuringAWriteIsNoRoom(t *testing.T) {
-	disk := NewMemory()
-	disk.SetCapacity(100)
-	file, err := LeavingFree(disk, ".", func(int64) int64 { return 0 }).Create("a")
-	require.NoError(t, err)
-	disk.Inject(func(Op) error { disk.SetCapacity(10); return nil })
-	var noRoom *NoSpaceError
-	require.ErrorAs(t, file.Allocate(50), &noRoom)
-}

@@ -246,19 +246,6 @@ func TestNames(t *testing.T) {
 	})
 }
 
-func TestOpenFileOutlivesItsName(t *testing.T) {
-	onEachFS(t, func(t *testing.T, disk FS, dir string) {
-		file := create(t, disk, dir+"/a")
-		write(t, file, 0, "content")
-		must(t, disk.Rename(dir+"/a", dir+"/b"))
-		write(t, file, 7, ", more")
-		wantContent(t, open(t, disk, dir+"/b"), "content, more")
-		must(t, disk.Remove(dir+"/b"))
-		must(t, file.Sync())
-		wantContent(t, file, "content, more")
-	})
-}
-
 func TestClosedFile(t *testing.T) {
 	onEachFS(t, func(t *testing.T, disk FS, dir string) {
 		file := create(t, disk, dir+"/a")

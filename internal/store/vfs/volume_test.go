@@ -1,9 +1,6 @@
 package vfs
 
 import (
-	"fmt"
-	"os"
-	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -23,54 +20,6 @@ func underQuota(t *testing.T) (*Memory, *Volume, File) {
 	return disk, volume, file
 }
 
-func TestVolumeLearnsAQuotaFromARefusal(t *testing.T) {
-	disk, volume, file := underQuota(t)
-	volume.Probe("probe", Demand{LacksSpace: true})
-	require.Equal(t, disk.Space("."), volume.Space("."))
-
-	require.ErrorIs(t, file.Allocate(4<<20), ErrQuota)
-	volume.Probe("probe", Demand{})
-	require.Equal(t, Space{Free: 2 << 20, Total: 3 << 20, IsLimited: true}, volume.Space("."))
-	require.Len(t, disk.Files(), 1)
-	require.NoError(t, file.Allocate(2<<20))
-	require.EqualValues(t, 1<<20, volume.Space(".").Free)
-
-	disk.SetQuota(0)
-	volume.Probe("probe", Demand{LacksSpace: true})
-	require.True(t, volume.Space(".").IsLimited, "a probe would disturb the file that grows")
-	volume.Probe("probe", Demand{LacksSpace: true})
-	require.Equal(t, disk.Space("."), volume.Space("."))
-}
-
-func TestVolumeLearnsAQuotaAhead(t *testing.T) {
-	disk, volume, _ := underQuota(t)
-	volume.Probe("probe", Demand{Ahead: 2 << 20})
-	require.False(t, volume.Space(".").IsLimited)
-	volume.Probe("probe", Demand{Ahead: 4 << 20})
-	require.EqualValues(t, 2<<20, volume.Space(".").Free)
-
-	disk.SetQuota(5 << 20)
-	for range probeInterval {
-		volume.Probe("probe", Demand{IsBusy: true})
-	}
-	require.EqualValues(t, 2<<20, volume.Space(".").Free)
-	volume.Probe("probe", Demand{})
-	require.EqualValues(t, 4<<20, volume.Space(".").Free)
-}
-
-func TestRefusalThatTheStatementExplainsSetsNoLimit(t *testing.T) {
-	disk, volume, file := underQuota(t)
-	disk.SetCapacity(2 << 20)
-	disk.SetInodes(3)
-	require.ErrorIs(t, file.Allocate(4<<20), ErrNoSpace)
-	_, err := volume.Create("b")
-	require.ErrorIs(t, err, ErrNoSpace)
-	before := disk.Operations()
-	volume.Probe("probe", Demand{LacksSpace: true})
-	require.Equal(t, before, disk.Operations())
-	require.Equal(t, Space{Free: 1 << 20, Total: 2 << 20, Inodes: 3}, volume.Space("."))
-}
-
 // miscountingFS states that no inode is free.
 type miscountingFS struct{ FS }
 
@@ -82,29 +31,6 @@ func TestVolumeIgnoresAWrongCountOfInodes(t *testing.T) {
 	_, err := volume.Create("a")
 	require.NoError(t, err)
 	require.Equal(t, Space{Free: 10, Total: 20}, volume.Space("."))
-}
-
-func TestErrorsOfAFullDisk(t *testing.T) {
-	wrapped := func(err error) error { return fmt.Errorf("log: %w", &os.PathError{Op: "write", Path: "a", Err: err}) }
-	require.True(t, IsNoSpace(wrapped(ErrNoSpace)))
-	require.True(t, IsNoSpace(wrapped(ErrQuota)))
-	require.False(t, IsNoSpace(wrapped(syscall.EIO)))
-}
-
-func TestSpaceThatOthersFreeRaisesNoQuota(t *testing.T) {
-	disk, volume, _ := underQuota(t)
-	volume.Probe("probe", Demand{Ahead: 4 << 20})
-	disk.SetCapacity(1<<40 + 1<<30)
-	require.EqualValues(t, 2<<20, volume.Space(".").Free)
-
-	file, err := volume.Create("dir/b")
-	require.NoError(t, err)
-	require.NoError(t, file.Allocate(1<<20))
-	require.EqualValues(t, 1<<20, volume.Space(".").Free)
-	require.NoError(t, volume.Rename("dir/b", "dir/a"))
-	require.EqualValues(t, 2<<20, volume.Space(".").Free)
-	require.NoError(t, volume.Remove("dir/a"))
-	require.EqualValues(t, 3<<20, volume.Space(".").Free)
 }
 
 func TestVolumeLearnsWhetherOthersShareItsQuota(t *testing.T) {

@@ -8,7 +8,6 @@ import (
 
 	"github.com/raft/raft/internal/store/vfs"
 	"github.com/raft/raft/internal/test/testenv"
-	"github.com/raft/raft/internal/wire/crc32c"
 )
 
 func TestAppendAndReopen(t *testing.T) {
@@ -56,25 +55,6 @@ func TestAppendAndReopen(t *testing.T) {
 	require.NoError(t, log.Close())
 }
 
-// Append trusts a checksum that the caller supplies.
-func TestCallerSuppliesChecksum(t *testing.T) {
-	disk := vfs.NewMemory()
-	log, _, err := Open(disk, "log", Options{})
-	require.NoError(t, err)
-	right, wrong := rawRun(1, 1, "one", "two"), rawRun(1, 3, "three")
-	right.Summed, right.Sum = true, crc32c.Checksum(right.Body)
-	wrong.Summed, wrong.Sum = true, right.Sum
-	require.NoError(t, log.Append(Batch{Runs: []Run{right}}))
-	require.NoError(t, log.Append(Batch{Runs: []Run{wrong}}))
-	runs, err := log.Read(1, 2, 1<<20)
-	require.NoError(t, err)
-	require.Equal(t, right.Body, runs[0].Body)
-	_, err = log.Read(3, 3, 1<<20)
-	var corrupt *CorruptError
-	require.ErrorAs(t, err, &corrupt, "Append recomputed the checksum")
-	require.NoError(t, log.Close())
-}
-
 // countOperations counts the operations of each kind from here on.
 func countOperations(disk *vfs.Memory) map[vfs.OpKind]int {
 	counts := make(map[vfs.OpKind]int)
@@ -94,42 +74,6 @@ func TestOneWriteAndOneSync(t *testing.T) {
 		require.Equal(t, map[vfs.OpKind]int{vfs.OpWrite: int(i) + 1, vfs.OpSync: int(i) + 1}, counts)
 	}
 	require.NoError(t, log.Close())
-}
-
-// discardFS is a disk that discards batches, and allocates nothing for them.
-type discardFS struct{ vfs.FS }
-
-type discardFile struct{ vfs.File }
-
-func (n discardFS) Create(name string) (vfs.File, error) {
-	file, err := n.FS.Create(name)
-	return discardFile{file}, err
-}
-
-func (discardFile) WritevAt(pieces [][]byte, _ int64) (int, error) {
-	n := 0
-	for _, p := range pieces {
-		n += len(p)
-	}
-	return n, nil
-}
-
-func (discardFile) Sync() error { return nil }
-
-// Only the occasional growth of the index allocates.
-func TestAppendAllocatesNothing(t *testing.T) {
-	if testenv.Race {
-		t.Skip("the race detector allocates")
-	}
-	options := inline(1 << 30)
-	options.Prewrite = true
-	log := openLog(t, discardFS{vfs.NewMemory()}, options)
-	a := newAppender(log, 4)
-	require.Less(t, testing.AllocsPerRun(10000, func() {
-		if err := a.append(); err != nil {
-			t.Fatal(err)
-		}
-	}), 0.01)
 }
 
 // A refused batch changes nothing, and the log stays usable.

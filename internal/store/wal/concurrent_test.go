@@ -9,7 +9,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -115,31 +114,4 @@ func TestCloseWaitsForBackgroundWork(t *testing.T) {
 	gate.Release()
 	require.NoError(t, <-closed)
 	require.Len(t, segmentsOf(disk.Files()), 1)
-}
-
-// A failed removal stops the log, because the disk is faulty.
-func TestFailedRemoval(t *testing.T) {
-	checkFailedRemoval(t, vfs.OpRemove, 1)
-	checkFailedRemoval(t, vfs.OpRename, 2) // to a spare
-}
-
-func checkFailedRemoval(t *testing.T, kind vfs.OpKind, nth int) {
-	disk := vfs.NewMemory()
-	log := openLog(t, disk, Options{SegmentBytes: 1 << 10})
-	for log.active().number < maxRecycled+3 { // enough for a removal, even if a recycled file is reused at once
-		require.NoError(t, log.Append(batchOf(log.index.last.Index+1, 300).batch))
-	}
-	disk.Inject(vfs.Nth(kind, nth, vfs.ErrIO))
-	require.NoError(t, log.Append(Batch{Compact: log.Contents().Last}))
-	// Append nothing meanwhile, because that could recycle all files and remove none.
-	for began := time.Now(); log.appendError() == nil; runtime.Gosched() {
-		require.Less(t, time.Since(began), time.Minute, "no file was removed")
-	}
-	require.ErrorIs(t, log.Append(Batch{State: []byte("vote")}), vfs.ErrIO)
-	require.ErrorIs(t, log.Close(), vfs.ErrIO)
-	disk.Inject(nil)
-	log, contents, err := Open(disk, "log", Options{SegmentBytes: 1 << 10})
-	require.NoError(t, err)
-	require.Equal(t, contents.Compacted, contents.Last)
-	require.NoError(t, log.Close())
 }

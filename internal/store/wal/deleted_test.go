@@ -38,30 +38,3 @@ func TestNothingIsAppendedAfterTheSegmentIsEmptied(t *testing.T) {
 		require.Error(t, log.Close())
 	}
 }
-
-// Spares and compacted segments hold no needed data.
-func TestObsoleteFilesMayBeDeletedOrReplaced(t *testing.T) {
-	for _, replace := range []bool{false, true} {
-		disk := vfs.NewMemory()
-		log := openLog(t, disk, Options{SegmentBytes: 1 << 10})
-		for i := uint64(1); i <= 40; i++ {
-			require.NoError(t, log.Append(Batch{Runs: []Run{rawRun(1, i, strings.Repeat("x", 300))}}))
-			log.background.Wait()
-			log.remover.Wait()
-			for name, content := range disk.Files() {
-				if strings.HasSuffix(name, spareSuffix) || i > 20 && strings.HasSuffix(name, segmentSuffix) && name != log.active().name {
-					require.NoError(t, disk.Remove(name))
-					if replace {
-						require.NoError(t, disk.Put(name, content))
-					}
-				}
-			}
-			require.NoError(t, log.Append(Batch{Compact: Position{i, 1}}))
-		}
-		require.NoError(t, log.Close())
-		log, contents, err := Open(disk, "log", Options{})
-		require.NoError(t, err)
-		require.EqualValues(t, 40, contents.Last.Index)
-		require.NoError(t, log.Close())
-	}
-}

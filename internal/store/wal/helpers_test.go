@@ -20,9 +20,6 @@ func batchOf(index uint64, size int) step {
 	return step{batch: Batch{Runs: []Run{newRun(1, index, strings.Repeat("x", size))}}}
 }
 
-// compactionTo is a step that only compacts.
-func compactionTo(index, term uint64) step { return step{batch: Batch{Compact: Position{index, term}}} }
-
 func rawRun(term, first uint64, bodies ...string) Run {
 	r := Run{Term: term, First: first, Count: len(bodies)}
 	for _, b := range bodies {

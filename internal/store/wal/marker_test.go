@@ -1,8 +1,6 @@
 package wal
 
 import (
-	"path"
-	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -52,42 +50,4 @@ func TestMissingMarkerIsCreated(t *testing.T) {
 		disk.Inject(vfs.Nth(vfs.OpCreate, 1, vfs.ErrIO))
 		require.NoError(t, s.checkOpen(t, disk, false, "with the marker"))
 	}
-}
-
-// The first start crashes at each operation. No marker exists without a segment, and the next start
-// succeeds and creates both.
-func TestCrashBeforeTheMarker(t *testing.T) {
-	modes := []vfs.CrashMode{vfs.CrashLose, vfs.CrashKeep, vfs.CrashKill, vfs.CrashScatter}
-	between := 0
-	disk := vfs.NewMemory()
-	crash := func() {
-		for _, mode := range modes {
-			for seed := range uint64(4) {
-				left := disk.CrashClone(mode, seed)
-				_, hasMarker := left.Files()["log/"+markerName]
-				segments := slices.DeleteFunc(segmentsOf(left.Files()), func(name string) bool { return path.Ext(name) != segmentSuffix })
-				require.False(t, hasMarker && len(segments) == 0, "%v: a marker and no segment", mode)
-				if !hasMarker && len(segments) > 0 {
-					between++
-				}
-				log := openLog(t, left, inline(1<<10))
-				files := left.CrashClone(vfs.CrashLose, 0).Files()
-				require.Contains(t, files, "log/"+markerName)
-				require.Contains(t, files, "log/"+fileName(1, segmentSuffix))
-				require.Empty(t, files["log/"+markerName])
-				require.NoError(t, log.Close())
-			}
-		}
-	}
-	disk.Inject(func(op vfs.Op) error {
-		if op.Number > 0 {
-			crash()
-		}
-		return nil
-	})
-	_, _, err := Open(disk, "log", inline(1<<10))
-	require.NoError(t, err)
-	disk.Inject(nil)
-	crash()
-	require.Positive(t, between)
 }

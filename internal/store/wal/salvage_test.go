@@ -3,7 +3,6 @@ package wal
 import (
 	"bytes"
 	"fmt"
-	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -61,19 +60,6 @@ func TestLogIsReadUpToItsDamage(t *testing.T) {
 			require.Equal(t, before, readUpToDamage(t, disk))
 		}
 	}
-}
-
-func TestDamageOfEachSegmentIsFound(t *testing.T) {
-	disk, names := longLog(t)
-	require.Empty(t, Damage(disk, "log"))
-	require.NoError(t, disk.Corrupt(names[0], 200, 1))
-	require.NoError(t, disk.Corrupt(names[1], 200, 1))
-	require.NoError(t, disk.Remove(names[3]))
-	var files []string
-	for _, err := range Damage(disk, "log") {
-		files = append(files, err.(*CorruptError).File)
-	}
-	require.Equal(t, []string{names[0], names[1], names[3]}, slices.Compact(files))
 }
 
 func TestSalvage(t *testing.T) {

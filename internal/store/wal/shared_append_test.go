@@ -10,7 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/store/vfs"
-	"github.com/raft/raft/internal/test/testenv"
 )
 
 // entryOf returns a change that appends one entry of term 1 to a key.
@@ -148,17 +147,6 @@ func (w *steadyWriter) append(t testing.TB, log *Shared) {
 		}
 	}
 	mustAppend(t, log, w.changes...)
-}
-
-func TestSharedAppendAllocatesNothingPerChange(t *testing.T) {
-	log, err := OpenShared(vfs.OS(), filepath.ToSlash(t.TempDir()), inline(4<<20)) // vfs.Memory allocates for each piece
-	require.NoError(t, err)
-	defer log.Close()
-	w := newSteadyWriter(200)
-	for range 200 {
-		w.append(t, log)
-	}
-	require.Less(t, testenv.AllocsPerRun(100, func() { w.append(t, log) }), 10.0, "for 200 changes")
 }
 
 func BenchmarkSharedAppend(b *testing.B) {

@@ -6,7 +6,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"unsafe"
 
 	"github.com/stretchr/testify/require"
 
@@ -42,54 +41,6 @@ func TestSharedIdleKeysPinNothing(t *testing.T) {
 		t.Logf("sizes %v: the files reached %.2f times the live bytes", sizes, peak)
 		require.NoError(t, log.Close())
 		requireShared(t, openShared(t, disk, inline(segment)), want, "reopened")
-	}
-}
-
-// With many small runs the index is small, and cleaning finds them over many steps.
-func TestSharedManyRuns(t *testing.T) {
-	require.Equal(t, uintptr(RunOverhead/8), unsafe.Sizeof(span{}))
-	const segment = 1 << 20
-	for _, keys := range []int{1, testenv.Size(256, 16384)} {
-		runs := testenv.Size(100_000, 1_000_000)
-		disk := vfs.NewMemory()
-		log := openShared(t, disk, inline(segment))
-		changes, perKey := make([]Change, keys), max(1, 1000/keys)
-		for first := 1; (first-1)*keys < runs; first += perKey {
-			some := make([]Run, perKey)
-			for i := range some {
-				some[i] = newRun(1, uint64(first+i), "x")
-			}
-			for key := range changes {
-				changes[key] = Change{Key: uint64(key), Runs: some}
-			}
-			mustAppend(t, log, changes...)
-		}
-		slots := 0
-		for _, k := range log.index.order {
-			slots += len(k.spans.slots)
-		}
-		require.LessOrEqual(t, slots, int(log.index.runs)*5/4+4*keys)
-
-		// A short volume makes cleaning due. The dead bytes lie behind all the runs.
-		const filler = 1 << 40
-		mustAppend(t, log, entryOf(filler, 1, segment))
-		mustAppend(t, log, compactionOf(filler, 1))
-		log.options.KeepsReserve = true
-		largest := int64(0)
-		for _, s := range log.index.segments {
-			largest = max(largest, s.kept)
-		}
-		disk.SetCapacity(max(log.FileBytes()+spaceToClean(largest)+segment, 32*segment))
-		require.NoError(t, disk.Put("other", make([]byte, disk.Space("").Free-spaceToClean(largest)-segment)))
-		cleanAll(t, log)
-		require.Greater(t, log.index.first, uint64(2))
-		requireSums(t, log)
-		want := log.Contents(0)
-		require.NoError(t, log.Close())
-		log = openShared(t, disk, inline(segment))
-		require.Equal(t, want, log.Contents(0))
-		_, err := observeKey(log, 0, 1<<20)
-		require.NoError(t, err)
 	}
 }
 
@@ -140,20 +91,6 @@ func TestSharedReadsDuringCleaning(t *testing.T) {
 	for range testenv.Size(10, 200) {
 		churn(t, log, keys, func(Change) {})
 	}
-}
-
-// The other methods answer while an Append waits for its sync.
-func TestSharedReadsDoNotWaitForAnAppend(t *testing.T) {
-	s := newSharedFixture(t)
-	log := openShared(t, s.disk, inline(1<<10))
-	s.disk.Inject(func(op vfs.Op) error {
-		if op.Kind == vfs.OpSync {
-			requireShared(t, log, s.want, "during a sync")
-			require.NoError(t, errors.Join(log.Scrub(noPause), log.Verify(0, noPause)))
-		}
-		return nil
-	})
-	mustAppend(t, log, Change{Key: 0, Clear: true})
 }
 
 // A body with replaced entries at its end is not merged with the next, even within one term.

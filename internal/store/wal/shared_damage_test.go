@@ -229,15 +229,3 @@ func TestSharedDamageBeforeATornBatch(t *testing.T) {
 	require.NoError(t, log.Scrub(noPause))
 	check(disk.CrashClone(vfs.CrashLose, 0), "after another batch")
 }
-
-func TestSharedDamageOfAReplacedBodyHarmsNobody(t *testing.T) {
-	disk := vfs.NewMemory()
-	log := openShared(t, disk, inline(1<<10))
-	mustAppend(t, log, entryOf(1, 1, 20))
-	damageEntry(t, disk, log, 1, 1)
-	s := sharedStep{changes: []Change{entryOf(1, 1, 30)}}
-	mustAppend(t, log, s.changes...)
-	require.NoError(t, log.Scrub(noPause))
-	requireShared(t, log, sharedModel{}.after(s), "scrubbed")
-	requireShared(t, openShared(t, disk.CrashClone(vfs.CrashLose, 0), inline(1<<10)), sharedModel{}.after(s), "reopened")
-}

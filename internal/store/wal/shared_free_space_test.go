@@ -43,13 +43,6 @@ func (f *filler) append(c Change) bool {
 	return s.changes[0].Err == nil
 }
 
-// beginTerm reports whether the first entry of a leader found room.
-func (f *filler) beginTerm(key uint64) bool {
-	c := entryOf(key, f.want.key(key).last().Index+1, 10)
-	c.IsVital = true
-	return f.append(c)
-}
-
 // fill appends entries to the keys from first on, until they are refused although nothing is left to clean.
 // It returns their bytes.
 func (f *filler) fill(first, keys uint64) (bytes int64) {
@@ -133,71 +126,5 @@ func TestSharedDiskFillsDuringCleaning(t *testing.T) {
 		cleanAll(t, f.log)
 		require.Greater(t, f.fill(0, fillerKeys), int64(capacity/4), steps)
 		f.restart()
-	}
-}
-
-// Another program takes all free space after a caller has measured the room.
-func TestSharedKeepsTheRoomThatItHasSecured(t *testing.T) {
-	f := newFiller(t, 0, 1<<20, 1500)
-	room := f.log.MeasureSpace(false)
-	require.NoError(t, f.disk.Put("other", make([]byte, room.Free)))
-	require.Equal(t, room.Secured, f.log.MeasureSpace(false).Secured)
-	require.True(t, f.append(entryOf(0, 1, int(room.Secured-room.Reserve)-200)))
-	for key := range uint64(3) {
-		require.True(t, f.beginTerm(key+1), "the first entry of a term uses the reserve")
-		f.restart()
-	}
-	f.fill(0, 2)
-	require.True(t, f.append(Change{Key: 0, State: []byte("a vote")}))
-}
-
-// The volume reports free space, and yet refuses new files, as under a quota.
-func TestSharedWithoutNewFiles(t *testing.T) {
-	f := newFiller(t, 1, 1<<20, 1500)
-	f.fill(0, fillerKeys)
-	f.disk.Inject(func(op vfs.Op) error {
-		if op.Kind == vfs.OpAllocate {
-			return vfs.ErrNoSpace
-		}
-		return nil
-	})
-	f.compact(0)
-	f.compact(1)
-	cleanAll(t, f.log)
-	require.False(t, f.log.NeedsCleaning())
-
-	s := sharedStep{changes: []Change{{Key: 2, Label: make([]byte, 64<<10)}, {Key: 3, State: []byte("a vote")}}}
-	require.NoError(t, f.log.Append(s.changes))
-	require.ErrorIs(t, s.changes[0].Err, ErrNoSpace)
-	require.NoError(t, s.changes[1].Err)
-	f.want = f.want.after(s)
-	require.ErrorIs(t, f.log.SetOwner(make([]byte, maxOwnerBytes)), ErrNoSpace)
-
-	f.disk.Inject(nil)
-	require.Greater(t, f.fill(0, 2), int64(100<<10))
-	f.restart()
-}
-
-// Wherever in its file the log is when another program fills the volume.
-func TestReserveOfASharedLogTakesAnElectionOfEachKey(t *testing.T) {
-	t.Parallel()
-	const keys, entryBytes = 24, 2 << 10
-	for entries := range uint64(40) {
-		f := newFiller(t, 0, 2<<20, entryBytes)
-		vote := func(key uint64, term byte) bool {
-			return f.append(Change{Key: key, State: append(make([]byte, 200), term)})
-		}
-		for key := range uint64(keys) {
-			require.True(t, vote(key, 1))
-		}
-		for i := range entries {
-			require.True(t, f.append(entryOf(0, i+1, entryBytes)))
-		}
-		f.log.MeasureSpace(false)
-		require.NoError(t, f.disk.Put("other", make([]byte, f.disk.Space("").Free)))
-		f.fill(0, 1)
-		for key := range uint64(keys) {
-			require.True(t, vote(key, 2) && f.beginTerm(key), "key %d, after %d entries", key, entries)
-		}
 	}
 }

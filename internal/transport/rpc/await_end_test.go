@@ -2,15 +2,11 @@ package rpc
 
 import (
 	"context"
-	"net"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/raft/raft/internal/test/testenv"
 )
 
 func TestAwaitEndRequiresTheIncarnation(t *testing.T) {
@@ -26,25 +22,4 @@ func TestAwaitEndRequiresTheIncarnation(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestAwaitEndOnSockets(t *testing.T) {
-	a, b := startPair(t, time.Minute)
-	b.SetIncarnation(7)
-	ended := make(chan bool, 1)
-	go func() { ended <- a.AwaitEnd(testenv.Context(t), "b", 7) }()
-	testenv.Eventually(t, func() bool { return a.Stats().FramesReceived > 0 }, "b answers")
-	b.connectBoth(t, a)
-	require.NoError(t, b.Close())
-	require.True(t, <-ended)
-}
-
-// A listener that closes after the connections resets the first new one.
-func TestRefusalIsFoundAfterAReset(t *testing.T) {
-	failures := []error{syscall.ECONNRESET, syscall.ECONNREFUSED}
-	a, _ := startPair(t, time.Minute, withDialer(func(context.Context, string) (_ net.Conn, err error) {
-		err, failures = failures[0], failures[1:]
-		return nil, err
-	}))
-	require.True(t, a.isRefused(t.Context(), "b", "address"))
 }

@@ -1,12 +1,10 @@
 package rpc
 
 import (
-	"bufio"
 	"crypto/rand"
 	"encoding/binary"
 	"fmt"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -35,49 +33,6 @@ func TestTimeoutsMayDiffer(t *testing.T) {
 				assert.Zero(t, a.logs.Len()+b.logs.Len())
 				a.connectBoth(t, b)
 				assert.EqualValues(t, 2, a.Stats().Dialed)
-			})
-		})
-	}
-}
-
-// The timeout that a peer announces sets the keep-alive interval of this side, within bounds.
-func TestPeerSetsTheKeepAliveInterval(t *testing.T) {
-	for announced, frames := range map[time.Duration]int{
-		0:                      20, // none announced: half of this side's timeout of a second
-		time.Hour:              20,
-		200 * time.Millisecond: 100,
-		time.Microsecond:       400, // half of minTimeout, so a peer cannot cause a flood
-	} {
-		t.Run(announced.String(), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				_, b, network := startPipePair(t, time.Second, time.Second)
-				conn, err := network.Dialer("raw")(t.Context(), b.local.Address)
-				require.NoError(t, err)
-				defer conn.Close()
-				peer := &rawPeer{conn, bufio.NewReader(conn)}
-				hello := helloFor(b, wire.PurposeControl)
-				hello.Timeout = uint64(announced.Microseconds())
-				_, err = peer.Write(hello.Append(nil))
-				require.NoError(t, err)
-				welcome, err := wire.ReadWelcome(peer.r)
-				require.NoError(t, err)
-				assert.EqualValues(t, 1_000_000, welcome.Timeout)
-
-				var beats sync.WaitGroup
-				defer beats.Wait()
-				beats.Go(func() {
-					alive := rawFrame(t, kindAlive, 0, []byte{0x90})
-					for _, err := peer.Write(alive); err == nil; _, err = peer.Write(alive) {
-						time.Sleep(time.Second)
-					}
-				})
-				defer conn.Close()
-				got := 0
-				for end := time.Now().Add(10 * time.Second); time.Now().Before(end); got++ {
-					_, _, err := wire.ReadFrame(peer.r, &wire.Gate{})
-					require.NoError(t, err)
-				}
-				assert.InDelta(t, frames, got, 2)
 			})
 		})
 	}

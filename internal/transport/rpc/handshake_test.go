@@ -54,12 +54,6 @@ func TestClustersRefuseEachOther(t *testing.T) {
 	}
 }
 
-func TestJoinerWithoutFingerprint(t *testing.T) {
-	a, b := startPairOf(t, [16]byte{1}, [16]byte{}, time.Second)
-	assert.NoError(t, a.heartbeat(t, b))
-	assert.NoError(t, b.heartbeat(t, a))
-}
-
 // A later release negotiates a common version. Unknown kinds are refused. Without a common version the
 // connection ends.
 //

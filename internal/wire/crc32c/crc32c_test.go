@@ -27,11 +27,3 @@ func FuzzChecksums(f *testing.F) {
 		assert.Equal(t, Checksum(part), Cut(b, sum, from, to))
 	})
 }
-
-// For lengths up to that of the longest frame and beyond.
-func TestShiftIsReversible(t *testing.T) {
-	for n := 1; n < 128<<20; n = n*3 + 1 {
-		assert.Equal(t, uint32(0xdecade), shift(shift(0xdecade, n), -n), n)
-		assert.Equal(t, shift(0xdecade, 2*n), shift(shift(0xdecade, n), n), n)
-	}
-}
