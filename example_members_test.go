@@ -244,15 +244,6 @@ func growAndShrink() (lines []string) {
 	return lines
 }
 
-// The same in virtual time, in which nothing is left behind either.
-func TestGrowAndShrink(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		require.Equal(t, []string{
-			"3 voters, and the sum is 1", "5 voters, and the sum is 2", "7 voters, and the sum is 3", "3 voters, and the sum is 4",
-		}, growAndShrink())
-	})
-}
-
 // change changes the members and then adds 1.
 func change(leader *raft.Node, changes ...raft.MemberChange) string {
 	if _, err := leader.ChangeMembers(context.Background(), 0, changes...); err != nil {

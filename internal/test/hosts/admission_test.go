@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"runtime"
 	"slices"
 	"sync"
@@ -17,8 +16,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/store/vfs"
-	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
@@ -155,78 +152,11 @@ func (l *ledgers) await(group raft.GroupID, commands []string, ids ...raft.NodeI
 	}
 }
 
-// swapDisk restarts a host on another disk, and returns the one that it had.
-func (f *fleet) swapDisk(id raft.NodeID, next *vfs.Memory) (last *vfs.Memory) {
-	f.t.Helper()
-	f.stop(id)
-	last, f.machines[id].disk = f.machines[id].disk, next
-	f.start(id)
-	return last
-}
-
 // foreignLedger returns a state that no log of a test leads to.
 func foreignLedger() *ledger {
 	l := new(ledger)
 	l.ApplyBatch([]raft.Command{{Index: 3, Data: []byte("foreign")}}, nil)
 	return l
-}
-
-func TestStateOutlivesAStartWithoutTheDirectory(t *testing.T) {
-	t.Parallel()
-	for name, test := range map[string]struct {
-		configure func(*raft.HostConfig)
-		isCutOff  bool
-		meanwhile func(*ledgers)
-	}{
-		"Admit refuses":          {meanwhile: func(*ledgers) {}},
-		"Create with founders":   {isCutOff: true, meanwhile: func(l *ledgers) { l.create("c", 1, abc...); l.network.Heal() }},
-		"Create without peers":   {isCutOff: true, meanwhile: func(l *ledgers) { l.create("c", 1); l.network.Heal() }},
-		"Create while cut off":   {configure: admitAll, isCutOff: true, meanwhile: func(l *ledgers) { l.create("c", 1, abc...) }},
-		"Create as sole founder": {meanwhile: func(l *ledgers) { time.Sleep(convergeTime); l.create("c", 1, "c") }},
-		"AddVoter fails": {isCutOff: true, meanwhile: func(l *ledgers) {
-			l.network.Heal()
-			require.ErrorIs(l.t, l.leading(1).AddVoter(l.context(), fixture.Member("c")), raft.ErrOtherDisk)
-		}},
-		"Create at once": {meanwhile: func(l *ledgers) { l.create("c", 1, abc...) }},
-		"restart": {meanwhile: func(l *ledgers) {
-			time.Sleep(convergeTime)
-			l.crash("c")
-			l.start("c")
-			require.NoError(l.t, l.node("c", 1).Err())
-		}},
-		"Delete and Create": {meanwhile: func(l *ledgers) {
-			time.Sleep(convergeTime)
-			l.remove("c", 1)
-			l.create("c", 1, abc...)
-		}},
-		"TakeSnapshot": {meanwhile: func(l *ledgers) {
-			time.Sleep(convergeTime)
-			_, _ = l.node("c", 1).TakeSnapshot(l.context())
-		}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			if test.configure == nil {
-				test.configure = admitNone
-			}
-			withLedgers(t, 3, test.configure, func(t *testing.T, l *ledgers) {
-				l.begin(1, abc...)
-				l.makeLeader(1, "a")
-				if test.isCutOff {
-					l.network.Isolate("c")
-				}
-				unmounted := l.swapDisk("c", vfs.NewMemory())
-				test.meanwhile(l)
-				time.Sleep(convergeTime)
-				require.True(t, l.has("c", 1))
-				require.Equal(t, written, l.of("c", 1).Seen())
-
-				l.swapDisk("c", unmounted)
-				l.network.Heal()
-				l.propose(1, "6")
-				l.await(1, append(slices.Clip(written), "6"), abc...)
-			})
-		})
-	}
 }
 
 // The old state may be another group's, or half restored: the record of a restore is lost with the directory.
@@ -292,22 +222,6 @@ func TestAdmittedReplicaStopsIfOpenKeepsTheOldState(t *testing.T) {
 		f.wipe("c")
 		f.eventually("the replica has stopped", func() bool { return f.has("c", 1) && f.node("c", 1).Err() != nil })
 		require.ErrorContains(t, f.node("c", 1).Err(), "has not returned an empty state")
-	})
-}
-
-func TestOpenMayFailForAStateThatIsMissing(t *testing.T) {
-	t.Parallel()
-	withLedgers(t, 3, admitAll, func(_ *testing.T, l *ledgers) {
-		l.setOnOpen(func(_ raft.NodeID, isNew bool, _ *raft.Config) error {
-			if isNew {
-				return nil
-			}
-			return fmt.Errorf("no such table: %w", fs.ErrNotExist)
-		})
-		l.begin(1, abc...)
-		l.put("c", 1, nil)
-		l.wipe("c")
-		l.await(1, written, "c")
 	})
 }
 

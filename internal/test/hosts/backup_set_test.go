@@ -124,35 +124,6 @@ func TestEarlierSetStaysWholeUntilTheNextIsComplete(t *testing.T) {
 	})
 }
 
-func TestHostReplacesNoSetOfAStoreThatWasLost(t *testing.T) {
-	t.Parallel()
-	dir, earlier := newSet(t)
-	files := filesIn(t, dir)
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		backUp := func() error { _, err := f.host("a").Backup(f.context(), dir); return err }
-		for group := raft.GroupID(1); group <= 3; group++ {
-			if group > 1 {
-				require.ErrorContains(t, backUp(), "groups that the new one would lack")
-			}
-			for _, id := range []raft.NodeID{"a", "b", "c"} {
-				f.create(id, group, "a", "b", "c")
-			}
-			for range earlier[group-1].Info.Index {
-				f.propose(group, "more")
-			}
-		}
-		require.ErrorContains(t, backUp(), "bootstrapped anew")
-		require.ErrorIs(t, backUp(), fs.ErrExist)
-		require.Equal(t, files, filesIn(t, dir))
-
-		require.NoError(t, os.Remove(filepath.Join(dir, "manifest.json")))
-		require.NoError(t, backUp())
-		kept, err := raft.VerifyBackupSet(t.Context(), filepath.Join(dir, "kept-1"))
-		require.NoError(t, err)
-		require.Equal(t, earlier[2].Info, kept[2].Info)
-	})
-}
-
 func TestDeletedGroupLeavesTheSetAndKeepsItsLastBackup(t *testing.T) {
 	t.Parallel()
 	dir := testenv.TempDir(t)

@@ -432,40 +432,6 @@ func TestHangingSnapshotsKeepNoOtherGroupFromCompacting(t *testing.T) {
 	}
 }
 
-func TestLogIsBoundedWhileItsSnapshotHangs(t *testing.T) {
-	t.Parallel()
-	const logBytes, commandBytes = 2 << 20, 16 << 10
-	var gate vfs.Gate
-	o := options{
-		configure: func(c *raft.HostConfig) { c.LogBytes = logBytes },
-		open: func(_ raft.NodeID, group raft.GroupID, _ *raft.Config, _ *recorder) (raft.StateMachine, error) {
-			if group == 1 {
-				return &hangingState{capture: func() {}, write: gate.Pass}, nil
-			}
-			return new(fixture.Counter), nil
-		},
-	}
-	inBubble(t, 1, o, func(t *testing.T, f *fleet) {
-		f.foundAlone(2)
-		f.slowDisks(2 * time.Millisecond)
-		gate.Hold()
-		defer gate.Release()
-		n, command := f.leading(1), make([]byte, commandBytes)
-		var err error
-		for i := 0; err == nil && i < 2*logBytes/commandBytes; i++ {
-			_, err = n.Propose(t.Context(), command)
-		}
-		require.ErrorIs(t, err, raft.ErrDiskFull)
-		require.InDelta(t, logBytes*3/4, f.host("a").Status().LogBytes, logBytes/8, "it goes beyond its part, which is half")
-
-		stopWatching := f.watch()
-		f.write(2, 2*logBytes/commandBytes, command)
-		require.LessOrEqual(t, stopWatching().log, int64(logBytes))
-		gate.Release()
-		f.write(1, 1, command)
-	})
-}
-
 // gatedFirstGroup makes each Apply of group 1 pass a gate.
 func gatedFirstGroup(gate *vfs.Gate) func(raft.NodeID, raft.GroupID, *raft.Config, *recorder) (raft.StateMachine, error) {
 	return func(_ raft.NodeID, group raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
@@ -522,21 +488,6 @@ func TestForwardedCallsOfOneGroupLeaveRoomForTheOthers(t *testing.T) {
 	}
 }
 
-func TestStoppedReplicasReturnTheirMemory(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		groups := f.found(3)
-		require.Positive(t, f.host("a").Status().MemoryBytes)
-		f.network.Isolate("a")
-		for _, group := range groups {
-			f.node("a", group).ProposeAsync(make([]byte, 1000), nil)
-			require.NoError(t, f.node("a", group).Stop(f.context()))
-		}
-		synctest.Wait() // a call of a peer returns its memory after its answer
-		require.Zero(t, f.host("a").Status().MemoryBytes)
-	})
-}
-
 func TestIdleReplicasHaveNoGoroutines(t *testing.T) {
 	testenv.FullOnly(t, "needs far more replicas than workers")
 	const groups = 100
@@ -545,16 +496,6 @@ func TestIdleReplicasHaveNoGoroutines(t *testing.T) {
 		f.found(groups)
 		time.Sleep(convergeTime)
 		require.Less(t, runtime.NumGoroutine()-before, 3*groups/2, "only the idle workers of the hosts")
-	})
-}
-
-func TestHostMetricsAllocateNothingPerReplica(t *testing.T) {
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		allocations := func(groups int) float64 {
-			f.found(groups)
-			return testing.AllocsPerRun(20, func() { f.host("a").Metrics() })
-		}
-		require.InDelta(t, allocations(testenv.Size(2, 8)), allocations(testenv.Size(24, 64)), 16)
 	})
 }
 

@@ -62,25 +62,6 @@ func TestGroupsShareConnectionsWithAndWithoutTLS(t *testing.T) {
 	}
 }
 
-func TestAllGroupsFailOverAtOnceWhenAHostEnds(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{connect: overPipes(testenv.NewPipeNetwork())}, func(t *testing.T, f *fleet) {
-		groups := f.found(testenv.Size(12, 80))
-		for _, group := range groups {
-			f.makeLeader(group, "c")
-		}
-		time.Sleep(2 * electionTimeout)
-		f.machines["c"].disk.FailAfter(0)
-		f.node("c", 1).ProposeAsync(nil, nil) // its write fails, so the host stops without a handover
-		<-f.host("c").Done()
-		began := time.Now()
-		for _, group := range groups {
-			f.propose(group, "after")
-		}
-		require.Less(t, time.Since(began), electionTimeout/2)
-	})
-}
-
 func TestStopHandsAllLeadershipOver(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {

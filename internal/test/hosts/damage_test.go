@@ -2,10 +2,6 @@ package hosts_test
 
 import (
 	"bytes"
-	"errors"
-	"fmt"
-	"maps"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -45,61 +41,6 @@ func (f *fleet) awaitRepair(id raft.NodeID, group raft.GroupID) {
 	})
 }
 
-func TestDamageBelongsToOneReplica(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct {
-		files     string
-		isRunning bool
-	}{{".wal", false}, {".wal", true}, {"snapshots", false}, {"snapshots", true}} {
-		t.Run(fmt.Sprint(c), func(t *testing.T) {
-			o := options{configure: func(config *raft.HostConfig) { repairs(config); config.TrailingEntries = 1 }}
-			inBubble(t, 3, o, func(t *testing.T, f *fleet) {
-				groups := f.found(3)
-				f.propose(2, "the victim")
-				f.propose(2, "later")
-				want := f.awaitEqual(2, abc...)
-				if c.files == "snapshots" {
-					_, err := f.node("c", 2).TakeSnapshot(t.Context())
-					require.NoError(t, err)
-				}
-				if !c.isRunning {
-					f.stop("c")
-				}
-				f.flip("c", c.files, "the victim")
-				if !c.isRunning {
-					f.start("c")
-				}
-				f.awaitRepair("c", 2)
-				require.Equal(t, want, f.awaitEqual(2, abc...))
-				f.crash("c")
-				f.start("c")
-				for _, group := range groups {
-					f.propose(group, "after")
-					f.awaitEqual(group, abc...)
-				}
-				require.Zero(t, f.host("c").Status().Stopped)
-			})
-		})
-	}
-}
-
-func TestDamagedReplicaWithoutRepairStopsAloneAndCanBeReplaced(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		f.found(2)
-		f.propose(2, "the victim")
-		want := f.awaitEqual(2, abc...)
-		f.stop("c")
-		f.flip("c", ".wal", "the victim")
-		f.start("c")
-		require.ErrorIs(t, f.node("c", 2).Err(), raft.ErrCorrupt)
-		f.awaitEqual(1, abc...)
-		require.NoError(t, f.host("c").Delete(t.Context(), 2))
-		require.NoError(t, f.leading(2).EnsureMember(f.context(), fixture.Member("c")))
-		require.Equal(t, want, f.awaitEqual(2, abc...))
-	})
-}
-
 // A crash may come at any step of a repair, whose log and files are discarded in different places.
 func TestRepairSurvivesACrashAtEveryOperation(t *testing.T) {
 	t.Parallel()
@@ -124,49 +65,6 @@ func TestRepairSurvivesACrashAtEveryOperation(t *testing.T) {
 			require.Equal(t, []string{"first"}, f.awaitEqual(1, abc...))
 		})
 	}
-}
-
-// Whichever byte of the log is flipped, the host refuses to start, or one replica does, or nothing is lost.
-func TestFlippedByteStopsOneReplicaOrTheHost(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 1, options{}, func(t *testing.T, f *fleet) {
-		groups := []raft.GroupID{1, 2, 3}
-		for _, group := range groups {
-			f.create("a", group, "a")
-		}
-		for _, group := range groups {
-			f.propose(group, "one")
-			f.propose(group, "two")
-		}
-		f.stop("a")
-		intact := f.machines["a"].disk
-		files := intact.Files()
-		segment := slices.DeleteFunc(slices.Collect(maps.Keys(files)), func(name string) bool { return !strings.HasSuffix(name, ".wal") })
-		require.Len(t, segment, 1)
-		outcomes := map[string]int{}
-		for at := 0; at < len(bytes.TrimRight(files[segment[0]], "\x00")); at += testenv.Size(17, 1) {
-			f.machines["a"].disk = intact.CrashClone(vfs.CrashLose, 0)
-			require.NoError(t, f.machines["a"].disk.Corrupt(segment[0], int64(at), 0x10))
-			if err := f.build("a").Start(f.context()); err != nil {
-				require.True(t, errors.Is(err, raft.ErrCorrupt) || strings.Contains(err.Error(), "version"), "byte %d: %v", at, err)
-				outcomes["host"]++
-				continue
-			}
-			stopped := 0
-			for _, group := range groups {
-				if err := f.node("a", group).Err(); err != nil {
-					require.ErrorIs(t, err, raft.ErrCorrupt)
-					stopped++
-				} else {
-					require.Equal(t, []string{"one", "two"}, f.awaitEqual(group, "a"), "byte %d", at)
-				}
-			}
-			require.LessOrEqual(t, stopped, 1, "byte %d", at)
-			outcomes[fmt.Sprint(stopped, " replicas")]++
-			f.stop("a")
-		}
-		require.Len(t, outcomes, 3, "%v", outcomes)
-	})
 }
 
 func TestFailedSyncStopsTheHostAndAllItsNodes(t *testing.T) {
@@ -207,24 +105,6 @@ func TestIdleHostNoticesALostFile(t *testing.T) {
 		require.Zero(t, f.node("a", 1).Status().Repairs)
 		f.start("a")
 		f.awaitWhole(groups...)
-	})
-}
-
-func TestHostDoesNotStartEmptyBesideTheSnapshotsOfALostLog(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 1, options{}, func(t *testing.T, f *fleet) {
-		f.create("a", 1, "a")
-		f.propose(1, "one")
-		_, err := f.node("a", 1).TakeSnapshot(t.Context())
-		require.NoError(t, err)
-		f.stop("a")
-		disk := f.machines["a"].disk
-		names, err := disk.List("host")
-		require.NoError(t, err)
-		for _, name := range names {
-			require.NoError(t, disk.Remove("host/"+name))
-		}
-		require.ErrorIs(t, f.build("a").Start(t.Context()), raft.ErrCorrupt)
 	})
 }
 

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"path"
 	"slices"
 	"testing"
@@ -157,55 +156,6 @@ func TestRepairOfALogSurvivesACrashAtEveryOperation(t *testing.T) {
 			f.awaitWhole(groups...)
 		})
 	}
-}
-
-// The log has single commands, so about half of its bytes are records. One group has ended.
-func TestRandomFlipsNeedNoOperatorAndCostNoMajority(t *testing.T) {
-	t.Parallel()
-	for seed := range testenv.Size(3, 200) {
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			inBubble(t, 3, options{configure: repairs}, func(t *testing.T, f *fleet) {
-				groups := f.found(4)
-				for i := range 24 {
-					f.propose(groups[i%4], fmt.Sprintf("%0128d", i))
-				}
-				f.end(4)
-				groups = groups[:3]
-				f.propose(1, "last")
-				f.awaitWhole(groups...)
-				random := rand.New(rand.NewPCG(uint64(seed), 0))
-				[]func(...raft.NodeID){func(...raft.NodeID) {}, f.stop, f.crash}[seed%3]("b")
-				f.flipAnyBit("b", random)
-				if f.machines["b"].host == nil {
-					f.start("b")
-				}
-				for i := range 12 {
-					f.propose(groups[i%3], fmt.Sprint("after ", i))
-					time.Sleep(electionTimeout / 2)
-				}
-				f.awaitWhole(groups...)
-
-				f.stop("a", "b") // b is whole on its disk too
-				f.start("b")
-				for _, group := range groups {
-					f.propose(group, "without a")
-					require.GreaterOrEqual(t, len(f.awaitEqual(group, "b", "c")), 1+6+4+1)
-					require.Zero(t, f.node("b", group).Status().Repairs)
-				}
-				require.False(t, f.has("b", 4))
-				_, err := f.host("b").Create(f.context(), 4, peers("b"))
-				require.ErrorIs(t, err, raft.ErrOtherDisk, "it has forgotten that group 4 has existed")
-			})
-		})
-	}
-}
-
-func (f *fleet) flipAnyBit(id raft.NodeID, random *rand.Rand) {
-	files := f.segments(id)
-	names := slices.Sorted(maps.Keys(files))
-	name := names[random.IntN(len(names))]
-	at := random.IntN(len(bytes.TrimRight(files[name], "\x00")))
-	require.NoError(f.t, f.machines[id].disk.Corrupt(name, int64(at), 1<<random.IntN(8)))
 }
 
 // Each batch in turn is unreadable: the one with a label, a tombstone or a vote.

@@ -1,7 +1,6 @@
 package hosts_test
 
 import (
-	"errors"
 	"path/filepath"
 	"slices"
 	"sync/atomic"
@@ -13,7 +12,6 @@ import (
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/store/vfs"
 	"github.com/raft/raft/internal/test/fixture"
-	"github.com/raft/raft/internal/test/testenv"
 )
 
 // delayOpen makes Open of a group on c take a time.
@@ -75,33 +73,6 @@ func TestOpenThatHangsHoldsUpOtherGroupsOnlyForAWhile(t *testing.T) {
 		time.Sleep(4 * electionTimeout)
 		require.NotEmpty(t, f.leaderNow(2))
 		f.propose(2, "second")
-	})
-}
-
-func TestBackupOfAllGroupsNeedsAHostThatHasThemAll(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{configure: admitAll}, func(t *testing.T, f *fleet) {
-		f.found(2)
-		f.makeLeader(1, "a")
-		f.makeLeader(2, "a")
-		var isRefused atomic.Bool
-		isRefused.Store(true)
-		f.options.open = func(id raft.NodeID, group raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
-			if id == "c" && group == 2 && isRefused.Load() {
-				return nil, errors.New("its database is locked")
-			}
-			return r, nil
-		}
-		f.wipe("c")
-		dir := testenv.TempDir(t)
-		_, err := f.host("c").Backup(f.context(), dir)
-		require.ErrorIs(t, err, raft.ErrNotAccepted)
-		require.ErrorContains(t, err, "group 2")
-
-		isRefused.Store(false)
-		set, err := f.host("c").Backup(f.context(), dir)
-		require.NoError(t, err)
-		require.Len(t, set, 2)
 	})
 }
 

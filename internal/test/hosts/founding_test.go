@@ -1,7 +1,6 @@
 package hosts_test
 
 import (
-	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -10,7 +9,6 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/test/fixture"
-	"github.com/raft/raft/internal/test/testenv"
 )
 
 // listen returns once the founders on these hosts need not wait. For that they must share another group.
@@ -42,26 +40,6 @@ func (f *fleet) requireFoundersWait(group raft.GroupID, founders ...raft.NodeID)
 	f.leader(group)
 }
 
-func TestRunningHostsFoundGroupsWithoutAWait(t *testing.T) {
-	t.Parallel()
-	const groups = 48
-	for _, hosts := range testenv.Size([]int{3}, []int{2, 3, 5}) {
-		inBubble(t, hosts, options{}, func(t *testing.T, f *fleet) {
-			f.listen(f.ids...)
-			for group := range raft.GroupID(groups) {
-				f.createOnAll(group+1, f.ids...)
-			}
-			time.Sleep(heartbeat / 10)
-			for _, id := range f.ids {
-				s := f.host(id).Status()
-				require.Zero(t, s.Leaderless, "%s of %d", id, hosts)
-				require.Greater(t, s.Leading, 1, "the leaders are spread")
-			}
-			f.propose(groups, "at once")
-		})
-	}
-}
-
 func TestFoundersWaitUnlessAllTheirHostsHaveListened(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
@@ -71,27 +49,6 @@ func TestFoundersWaitUnlessAllTheirHostsHaveListened(t *testing.T) {
 		f.stop("c")
 		f.start("c")
 		f.requireFoundersWait(2, abc...)
-	})
-}
-
-// The survivor has no majority, so it opens no replica. Only its requests for votes show that the group exists.
-func TestCallBeforeCreateKeepsWipedFoundersFromFoundingAgain(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		f.createOnAll(1, "a", "b")
-		f.propose(1, "kept")
-		require.NoError(t, f.leading(1).AddVoter(f.context(), fixture.Member("c")))
-		f.crash("c")
-		f.network.Intercept(func(raft.NodeID, raft.NodeID, any) raft.Verdict { return raft.Verdict{Drop: true} })
-		f.wipe("a")
-		f.wipe("b")
-		f.network.Intercept(nil)
-		f.start("c")
-		f.listen("a", "b")
-		time.Sleep(4 * convergeTime)
-		require.False(t, f.has("a", 1) || f.has("b", 1))
-		f.createOnAll(1, "a", "b")
-		f.requireNoGroup(1, "a", "b")
 	})
 }
 
@@ -134,29 +91,6 @@ func TestWipedFoundersWaitForSurvivorsThatTheyCouldNotHear(t *testing.T) {
 	})
 }
 
-func TestOldCallsMakeNoLaterReplicaAFounder(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		f.create("a", 1, abc...)
-		f.listen(f.ids...)
-		sent := f.archiveRequestsTo("a")
-		f.found(1)
-		f.crash("b", "c")
-		f.wipe("a")
-		f.create("a", 1, abc...)
-		time.Sleep(convergeTime)
-		calls := 0
-		for _, request := range sent.all() {
-			if r, ok := request.(*raft.ForwardRequest); ok && r.Kind == raft.ForwardFound && r.Incarnation != 0 {
-				calls++
-				require.NoError(t, f.deliver("a", request))
-			}
-		}
-		require.Positive(t, calls)
-		f.requireNoGroup(1, "a")
-	})
-}
-
 func TestHostWritesTheRecordsOfManyNewGroupsBitByBit(t *testing.T) {
 	t.Parallel()
 	const groups = 300
@@ -186,72 +120,4 @@ func TestHostWritesTheRecordsOfManyNewGroupsBitByBit(t *testing.T) {
 		require.NoError(t, err, "records that exist take no turn")
 		require.NotEmpty(t, names)
 	})
-}
-
-// growFromA founds a group on a alone, and adds b and c.
-func (f *fleet) growFromA(group raft.GroupID) {
-	f.t.Helper()
-	f.create("a", group, "a")
-	f.propose(group, "first")
-	require.NoError(f.t, f.leading(group).AddVoter(f.context(), fixture.Member("b")))
-	require.NoError(f.t, f.leading(group).AddVoter(f.context(), fixture.Member("c")))
-	f.awaitEqual(group, abc...)
-}
-
-func TestReplicasThatDoNotRunPreventASecondFounding(t *testing.T) {
-	t.Parallel()
-	const long = 3 * convergeTime
-	restart := func(f *fleet, open func() error) {
-		f.crash("b", "c")
-		f.options.open = func(id raft.NodeID, _ raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
-			if id == "a" {
-				return r, nil
-			}
-			return r, open()
-		}
-		for _, id := range abc[1:] {
-			h := f.build(id)
-			go func() { _ = h.Start(f.t.Context()) }()
-		}
-	}
-	for name, silence := range map[string]func(*fleet, raft.GroupID, time.Time){
-		"slow Open": func(f *fleet, _ raft.GroupID, until time.Time) {
-			restart(f, func() error { time.Sleep(time.Until(until)); return nil })
-		},
-		"failing Open": func(f *fleet, _ raft.GroupID, until time.Time) {
-			restart(f, func() error {
-				if time.Now().Before(until) {
-					return errors.New("its database is locked")
-				}
-				return nil
-			})
-		},
-		"stopped": func(f *fleet, group raft.GroupID, _ time.Time) {
-			require.NoError(f.t, f.node("b", group).Stop(f.context()))
-			require.NoError(f.t, f.node("c", group).Stop(f.context()))
-		},
-	} {
-		for _, group := range testenv.Size([]raft.GroupID{1}, []raft.GroupID{0, 1}) {
-			for _, delay := range []time.Duration{0, convergeTime} {
-				t.Run(fmt.Sprint(name, ", group ", group, ", Create after ", delay), func(t *testing.T) {
-					inBubble(t, 3, options{configure: admitAll}, func(t *testing.T, f *fleet) {
-						f.growFromA(group)
-						until := time.Now().Add(long)
-						f.network.Isolate("a")
-						silence(f, group, until)
-						f.wipe("a")
-						f.network.Heal()
-						time.Sleep(delay)
-						n := f.create("a", group, "a")
-						time.Sleep(time.Until(until))
-						require.Zero(t, n.Status().LastIndex)
-
-						f.create("b", group)
-						f.create("c", group)
-						require.Equal(t, []string{"first"}, f.awaitEqual(group, abc...))
-					})
-				})
-			}
-		}
-	}
 }

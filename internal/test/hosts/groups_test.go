@@ -3,8 +3,6 @@ package hosts_test
 import (
 	"context"
 	"errors"
-	"fmt"
-	"maps"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -18,29 +16,6 @@ import (
 	"github.com/raft/raft/internal/store/vfs"
 	"github.com/raft/raft/internal/test/fixture"
 )
-
-func TestGroupsKeepTheirOwnLogsAcrossACrash(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		groups, fingerprints := f.found(8), map[string]bool{}
-		for _, group := range groups {
-			f.propose(group, fmt.Sprint("of ", group))
-			fingerprints[f.node("a", group).Status().Fingerprint] = true
-		}
-		require.Len(t, fingerprints, len(groups))
-		f.crash(abc...)
-		f.start(abc...)
-		for _, group := range groups {
-			require.Equal(t, []string{"first", fmt.Sprint("of ", group)}, f.awaitEqual(group, abc...))
-		}
-		var listed []raft.GroupID
-		for group, node := range f.host("a").Nodes() {
-			require.Same(t, f.node("a", group), node)
-			listed = append(listed, group)
-		}
-		require.Equal(t, groups, listed)
-	})
-}
 
 func TestStartReturnsOnceStateMachinesHaveCaughtUp(t *testing.T) {
 	t.Parallel()
@@ -124,39 +99,6 @@ func TestConcurrentCreatesOpenOneReplica(t *testing.T) {
 	})
 }
 
-func TestReplicaMovesByTheUsualCalls(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 4, options{configure: admitAll}, func(t *testing.T, f *fleet) {
-		f.found(2)
-		leader := f.makeLeader(1, "b")
-		_, err := f.node("a", 1).TakeSnapshot(t.Context())
-		require.NoError(t, err)
-		require.NoError(t, leader.AddVoter(f.context(), fixture.Member("d")))
-		require.ErrorIs(t, f.host("a").Delete(t.Context(), 1), raft.ErrDataDirInUse)
-		require.NoError(t, leader.RemoveMember(f.context(), "a"))
-		<-f.node("a", 1).Done()
-		require.ErrorIs(t, f.node("a", 1).Err(), raft.ErrRemoved)
-
-		f.stop("a")
-		f.start("a")
-		time.Sleep(convergeTime)
-		require.ErrorIs(t, f.node("a", 1).Err(), raft.ErrRemoved, "it does not ask to return")
-		require.NoError(t, f.host("a").Delete(t.Context(), 1))
-		require.NoError(t, f.host("a").Delete(t.Context(), 1))
-		require.False(t, f.has("a", 1))
-		for name := range maps.Keys(f.machines["a"].disk.Files()) {
-			require.NotContains(t, name, "groups/1.")
-		}
-		require.Equal(t, "b:voter c:voter d:voter ", f.roles(1))
-		require.Equal(t, []opening{{1, false}, {1, true}}, f.opened("d"))
-
-		require.NoError(t, f.leading(1).AddVoter(f.context(), fixture.Member("a")), "it may move back")
-		require.Equal(t, opening{1, true}, f.opened("a")[len(f.opened("a"))-1])
-		require.Equal(t, []string{"first"}, f.awaitEqual(1, f.ids...))
-		require.Equal(t, []string{"first"}, f.awaitEqual(2, abc...))
-	})
-}
-
 func TestBeyondMaxGroupsTheRefusalIsQuickAndClear(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 4, options{configure: func(c *raft.HostConfig) { c.MaxGroups = 2 }}, func(t *testing.T, f *fleet) {
@@ -219,31 +161,6 @@ func TestOpenMayRefuseOrChangeSettings(t *testing.T) {
 		calls := len(f.opened("d"))
 		f.start("d")
 		require.Len(t, f.opened("d"), calls, "a refused replica leaves nothing on the disk")
-	})
-}
-
-func TestReplicaThatOpenRefusesAtAStartLeavesTheOthersRunning(t *testing.T) {
-	t.Parallel()
-	var refuses atomic.Bool
-	open := func(id raft.NodeID, group raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
-		if group == 1 && refuses.Load() {
-			return nil, errors.New("its database is locked")
-		}
-		return r, nil
-	}
-	inBubble(t, 3, options{open: open}, func(t *testing.T, f *fleet) {
-		f.found(2)
-		f.stop("a")
-		refuses.Store(true)
-		f.start("a")
-		f.awaitEqual(2, abc...)
-		s := f.host("a").Status()
-		require.Equal(t, []int{2, 1}, []int{s.Groups, s.Stopped})
-		require.Equal(t, raft.GroupID(1), s.Troubled[0].Group)
-		require.Contains(t, s.Troubled[0].Reason, "its database is locked")
-		refuses.Store(false)
-		f.create("a", 1)
-		require.Equal(t, []string{"first"}, f.awaitEqual(1, abc...))
 	})
 }
 

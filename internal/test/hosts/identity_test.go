@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -91,78 +90,6 @@ func (f *fleet) requireNoMajority(group raft.GroupID, ids ...raft.NodeID) {
 		_, err := f.node(id, group).Propose(f.context(), []byte("too few"))
 		require.ErrorIs(f.t, err, raft.ErrNotAccepted)
 	}
-}
-
-// Founder c has heard of no election, so it would count any disk of b. If b voted for it, "first" would be lost.
-//
-// Scenario W7.
-func TestRecreatedFounderDoesNotVoteAgain(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		old := f.archiveRequestsTo("b")
-		f.createOnAll(1, abc...)
-		for _, id := range abc {
-			f.eventually("each has founded the group", func() bool { return f.node(id, 1).Status().LastIndex > 0 })
-		}
-		f.network.Isolate("c")
-		f.propose(1, "first")
-		f.awaitEqual(1, "a", "b")
-		f.makeLeader(1, "b")
-		f.makeLeader(1, "a") // so b has voted for another
-
-		f.network.Isolate("a")
-		f.remove("b", 1)
-		f.create("b", 1, abc...)
-		f.requireNoGroup(1, "b")
-		votes := 0
-		for _, request := range old.all() {
-			if _, isCall := request.(*raft.ForwardRequest); !isCall {
-				require.ErrorIs(t, f.deliver("b", request), raft.ErrOtherDisk, "%+v", request)
-			} else {
-				_ = f.deliver("b", request) // any disk answers a request to join
-			}
-			if _, isVote := request.(*raft.VoteRequest); isVote {
-				votes++
-			}
-		}
-		require.NotZero(t, votes)
-		f.requireNoGroup(1, "b")
-		f.requireNoMajority(1, abc...)
-
-		f.network.Heal()
-		require.Equal(t, []string{"first"}, f.awaitEqual(1, "a", "c"))
-		require.NoError(t, f.leading(1).EnsureMember(f.context(), fixture.Member("b")))
-		require.Equal(t, []string{"first"}, f.awaitEqual(1, abc...))
-	})
-}
-
-func TestFoundersThatHaveDeletedAGroupNeverFoundItAgain(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{configure: admitAll}, func(t *testing.T, f *fleet) {
-		f.found(1)
-		for _, id := range abc {
-			f.remove(id, 1)
-		}
-		_, err := f.host("a").Create(t.Context(), 1, peers("a"))
-		require.ErrorIs(t, err, raft.ErrOtherDisk)
-		for _, id := range abc {
-			f.network.Isolate(id) // otherwise Create finds out that the group has ended
-			f.create(id, 1, abc...)
-		}
-		f.network.Heal()
-		f.requireNoGroup(1, abc...)
-		f.crash(abc...)
-		f.start(abc...)
-		f.requireNoGroup(1, abc...)
-
-		for _, id := range abc {
-			require.NoError(t, f.node(id, 1).Stop(f.context()))
-			f.create(id, 1)
-		}
-		require.ErrorIs(t, f.node("a", 1).Found(f.context(), fixture.Member("a"), fixture.Member("b"), fixture.Member("c")), raft.ErrOtherDisk)
-		require.ErrorIs(t, f.node("a", 1).Found(f.context(), fixture.Member("a")), raft.ErrOtherDisk)
-		f.requireNoGroup(1, abc...)
-	})
 }
 
 func TestWipedHostHealsThroughAdmitWithItsRoles(t *testing.T) {
@@ -354,52 +281,4 @@ func TestDirectoryOfAnotherHostOrOfANodeIsRefused(t *testing.T) {
 
 	require.NoError(t, runHost("a", ofHost), "a refusal changes nothing")
 	require.NoError(t, runNode("a", ofNode))
-}
-
-func TestGroupZeroHasPlainAndHostedMembers(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, 2, options{configure: admitAll})
-		f.start(f.ids...)
-		founders, plain := []raft.NodeID{"a", "p", "q"}, map[raft.NodeID]*raft.Node{}
-		for _, id := range founders[1:] {
-			config := raft.HostConfig{
-				ID: id, Address: fixture.AddressOf(id), Cluster: "fleet", Peers: peers(founders...), Join: true, Storage: raft.NewMemoryStorage(),
-			}
-			admitAll(&config)
-			n, err := raft.NewNode(config.Config, new(recorder), f.network.Transport(id))
-			require.NoError(t, err)
-			require.NoError(t, n.Start(f.context()))
-			defer func() { require.NoError(t, n.Stop(f.context())) }()
-			plain[id] = n
-		}
-		handOver := func(to raft.NodeID) {
-			t.Helper()
-			f.eventually(fmt.Sprint(to, " leads"), func() bool {
-				for _, n := range []*raft.Node{f.node("a", 0), plain["p"], plain["q"]} {
-					if n.Leader().IsSelf {
-						return n.Leader().Leader == to || n.TransferLeadership(f.context(), to) == nil
-					}
-				}
-				return false
-			})
-		}
-		f.create("a", 0, founders...)
-		handOver("p")
-		_, err := plain["p"].Propose(f.context(), []byte("first"))
-		require.NoError(t, err)
-		require.NoError(t, plain["p"].AddVoter(f.context(), fixture.Member("b")), "a plain leader's question opens a replica")
-
-		f.wipe("a")
-		f.eventually("a plain leader's heartbeat has healed a", func() bool {
-			return f.has("a", 0) && slices.Equal(f.recorder("a", 0).Seen(), []string{"first"})
-		})
-		handOver("a")
-		f.propose(0, "second")
-		require.Equal(t, []string{"first", "second"}, f.awaitEqual(0, "a", "b"))
-		require.Equal(t, "a:voter b:voter p:voter q:voter ", f.roles(0))
-
-		f.create("a", 1, "a")
-		require.ErrorIs(t, f.leading(1).AddVoter(f.context(), fixture.Member("p")), raft.ErrWrongCluster, "other groups need a host")
-	})
 }

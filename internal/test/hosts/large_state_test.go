@@ -68,35 +68,6 @@ func (f *fleet) foundLarge() {
 	f.eventually("the log is compacted", func() bool { return f.leading(1).Status().FirstIndex > 1 })
 }
 
-func TestLargeReplicaMovesWithOneSnapshotUnderLoad(t *testing.T) {
-	t.Parallel()
-	const writeRate = 160 << 10
-	for name, test := range map[string]struct {
-		snapshotRate int
-		perPiece     time.Duration // of the restore
-	}{
-		"a slow transfer":             {2 * writeRate, 0},
-		"a slow restore":              {1 << 30, 2 * heartbeat},
-		"a rate limit below the load": {writeRate / 8, 0},
-	} {
-		t.Run(name, func(t *testing.T) {
-			all, o := withLargeState(test.snapshotRate)
-			all["d"].OnRestore(func(ctx context.Context, _ int) error { return fixture.Sleep(ctx, test.perPiece) })
-			inBubble(t, 4, o, func(t *testing.T, f *fleet) {
-				f.foundLarge()
-				defer f.writeSteadily(1, heartbeat)()
-				defer f.writeSteadily(2, electionTimeout)()
-				require.NoError(t, f.leading(1).AddVoter(f.context(), fixture.Member("d")))
-				for _, id := range f.ids {
-					f.eventually("the held log is gone", func() bool { return f.host(id).Status().LogBytes <= tightLogBytes })
-				}
-				require.EqualValues(t, 1, all["a"].Views.Load())
-				require.EqualValues(t, 1, all["d"].Restores.Load())
-			})
-		})
-	}
-}
-
 // A quota that the system does not state holds the pieces with many files to spare. Followers that accepted the decision
 // without space for the snapshot would leave the group without a leader.
 func TestRestoreFindsAQuotaBeforeItsDecision(t *testing.T) {

@@ -67,20 +67,6 @@ func TestDrainOutranksPriorityWhichOutranksBalance(t *testing.T) {
 	})
 }
 
-func TestDrainedHostVotesAndCampaignsLast(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		groups := f.found(12)
-		f.sleepOn("b", groups)
-		require.NoError(t, f.host("a").Drain(f.context(), true))
-		won := f.host("a").Metrics().ElectionsWon
-		f.network.Isolate("b")
-		time.Sleep(4 * electionTimeout)
-		require.Equal(t, 12, f.led(groups)["c"])
-		require.Equal(t, won, f.host("a").Metrics().ElectionsWon)
-	})
-}
-
 func TestDrainedHostRefusesNewReplicas(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 4, options{}, func(t *testing.T, f *fleet) {

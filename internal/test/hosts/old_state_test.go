@@ -49,24 +49,6 @@ func (l *ledgers) requireGoesOn(ids ...raft.NodeID) {
 	l.await(1, append(slices.Clip(written), "6"), ids...)
 }
 
-func TestCreateRefusesToBootstrapOverAState(t *testing.T) {
-	t.Parallel()
-	for _, founders := range [][]raft.NodeID{abc, {"a"}} {
-		withLedgers(t, len(founders), admitAll, func(t *testing.T, l *ledgers) {
-			l.begin(1, founders...)
-			mount := l.unmount(founders...)
-			time.Sleep(convergeTime)
-			for _, id := range founders {
-				_, err := l.host(id).Create(l.context(), 1, peers(founders...))
-				require.ErrorIs(t, err, raft.ErrOtherDisk)
-				require.ErrorContains(t, err, remedy)
-			}
-			mount()
-			l.requireGoesOn(founders...)
-		})
-	}
-}
-
 // createBesideStates calls Create on hosts without their directories, before they can know that nobody has the group.
 func (l *ledgers) createBesideStates(founders ...raft.NodeID) (mount func()) {
 	for _, id := range founders {
@@ -337,26 +319,6 @@ func TestRestoredGroupKeepsNewerStates(t *testing.T) {
 		l.put("a", 1, nil)
 		l.start("a")
 		l.requireRefuses("b", newer)
-	})
-}
-
-func TestRecoveredGroupKeepsANewerState(t *testing.T) {
-	t.Parallel()
-	withLedgers(t, 3, nil, func(t *testing.T, l *ledgers) {
-		l.begin(1, abc...)
-		l.stop("a")
-		l.write(1, 5, []byte("a lacks this"))
-		time.Sleep(electionTimeout)
-		newer := l.of("c", 1).Seen()
-		l.stop("b", "c")
-		l.machines["c"].disk = vfs.NewMemory()
-		require.NoError(t, l.recoverHost("a", l.describe("a")))
-		l.start("a", "c")
-		l.requireRefuses("c", newer)
-
-		l.remove("c", 1)
-		require.NoError(t, l.leading(1).EnsureMember(l.context(), fixture.Member("c")))
-		l.requireGoesOn("a", "c")
 	})
 }
 

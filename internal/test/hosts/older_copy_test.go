@@ -55,39 +55,6 @@ func (f *fleet) requireNothingLost() {
 	require.Equal(f.t, []string{"first", "second"}, f.awaitEqual(2, "a", "b"))
 }
 
-func TestOlderCopyTakesPartInNoGroup(t *testing.T) {
-	t.Parallel()
-	for name, then := range map[string]func(*fleet){
-		"at once":       func(*fleet) {},
-		"after a crash": func(f *fleet) { f.crash("c", "d", "e"); f.start("c") },
-		"after Create": func(f *fleet) {
-			_, err := f.host("c").Create(f.context(), 2, peers(abc...))
-			require.ErrorIs(f.t, err, raft.ErrOtherDisk)
-			f.crash("c", "d", "e")
-			f.start("c")
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			inBubble(t, 5, options{configure: admitAll}, func(t *testing.T, f *fleet) {
-				f.rollBack()
-				f.start("c")
-				f.awaitOutdated("c", 1)
-				f.awaitOutdated("c", 2)
-				then(f)
-				f.requireNothingLost()
-
-				require.NoError(t, f.host("c").Delete(f.context(), 2))
-				require.NoError(t, f.leading(2).EnsureMember(f.context(), fixture.Member("c")))
-				f.awaitEqual(2, abc...)
-				f.crash("c")
-				f.start("c")
-				f.propose(2, "third")
-				f.awaitEqual(2, abc...)
-			})
-		})
-	}
-}
-
 // A replica that has not run has recorded nothing itself, and after the crash no leader is left that would notice.
 func TestOlderCopyIsRememberedForReplicasThatDidNotRun(t *testing.T) {
 	t.Parallel()

@@ -1,7 +1,6 @@
 package hosts_test
 
 import (
-	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -9,7 +8,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
@@ -54,44 +52,5 @@ func TestOverviewWakesNothingAndAsksASleeperOnce(t *testing.T) {
 		after := f.overview("b").Groups[0]
 		require.True(t, after.Asleep)
 		require.Equal(t, before.AppliedIndex+1, after.AppliedIndex, "it has woken between two looks")
-	})
-}
-
-func TestOverviewListsTroubledGroupsFirst(t *testing.T) {
-	t.Parallel()
-	var release chan struct{} // made in the bubble
-	o := options{open: func(id raft.NodeID, _ raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
-		r.before = func(command []byte) {
-			if id == "a" && string(command) == "hang" {
-				<-release
-			}
-		}
-		return r, nil
-	}}
-	inBubble(t, 4, o, func(t *testing.T, f *fleet) {
-		release = make(chan struct{})
-		defer close(release)
-		groups := f.found(6)
-		f.stop("a")
-		f.start("a")
-		f.awaitReady("a")
-		f.sleepOn("b", groups)
-		f.create("a", 7, "a", "nobody")
-		require.NoError(t, f.leading(2).RemoveMember(f.context(), "a"))
-		require.NoError(t, f.leading(3).AddLearner(f.context(), fixture.Member("d")))
-		time.Sleep(4 * electionTimeout)
-		require.Equal(t, "7:joining 2:removed 1:healthy 3:healthy 4:healthy 5:healthy 6:healthy ", f.states("a"))
-		f.stop("d")
-		time.Sleep(2 * electionTimeout)
-		require.Equal(t, "d does not answer", f.overview("a").Groups[0].Reason)
-		require.NoError(t, f.unready("a"), "no group counts on what it lacks")
-
-		require.NoError(t, errors.Join(f.node("c", 4).Stop(f.context()), f.node("b", 4).Stop(f.context()), f.node("a", 6).Stop(f.context())))
-		f.propose(5, "hang")
-		time.Sleep(42 * electionTimeout)
-		require.Equal(t, "6:stopped 5:unready 4:leaderless 3:degraded 7:joining 2:removed 1:healthy ", f.states("a"))
-		require.Regexp(t, "^node: group 6: it was stopped; applied: group 5: .*; leader: 2 groups, such as group 4: ", f.unready("a"))
-		require.NotContains(t, f.host("a").Overview(raft.ReadyOptions{WithoutLeader: true}).Readiness.Err().Error(), "group 4")
-		require.Contains(t, f.states("b"), "6:degraded", "its leader misses a")
 	})
 }

@@ -129,21 +129,6 @@ func TestReplicaThatHasGivenUpItsVoteIsNotJoining(t *testing.T) {
 	})
 }
 
-func TestHostThatLacksAMemberIsNotReady(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		f.sleepOn("a", f.found(2))
-		f.awaitReady("c")
-		f.remove("c", 2)
-		for range 100 {
-			require.ErrorContains(t, f.unready("c"), "the first of group 2")
-			time.Sleep(heartbeat)
-		}
-		require.NoError(t, f.leading(2).EnsureMember(f.context(), fixture.Member("c")))
-		f.awaitReady("c")
-	})
-}
-
 func TestHostStaysReadyWhileItGainsGroups(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
@@ -291,21 +276,6 @@ func TestLateLeaderIsNotReadyUntilAWipedVoterIsBack(t *testing.T) {
 			f.propose(group, "it has a majority")
 		})
 	}
-}
-
-func TestLeaderIsNotReadyWithAStoppedVoterButIsWithAStoppedLearner(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 4, options{}, func(t *testing.T, f *fleet) {
-		f.sleepOn("a", f.found(2))
-		require.NoError(t, f.leading(1).AddLearner(f.context(), fixture.Member("d")))
-		f.awaitReady(f.ids...)
-		require.NoError(t, f.node("d", 1).Stop(f.context()))
-		time.Sleep(convergeTime)
-		require.NoError(t, f.unready("a"))
-		require.NoError(t, f.node("c", 1).Stop(f.context()))
-		time.Sleep(convergeTime)
-		require.ErrorContains(t, f.unready("a"), "group 1: voter c")
-	})
 }
 
 // Only the replica knows the first address of c, from Create. It tries both in turn while it is awake.

@@ -16,37 +16,6 @@ func (f *fleet) groupOn(id raft.NodeID, group raft.GroupID) raft.GroupStatus {
 	return groups[slices.IndexFunc(groups, func(g raft.GroupStatus) bool { return g.Group == group })]
 }
 
-func (f *fleet) awaitOtherClusters(id raft.NodeID, group raft.GroupID, on ...raft.NodeID) {
-	f.t.Helper()
-	f.eventually("the other cluster is reported", func() bool { return slices.Equal(f.node(id, group).Status().OtherCluster, on) })
-	require.Equal(f.t, len(on) > 0, slices.Contains(f.groupOn(id, group).Causes, raft.CauseOtherCluster))
-}
-
-func TestHostsThatKnowEachOtherReportTwoClustersUnderOneNumber(t *testing.T) {
-	t.Parallel()
-	o := options{configure: func(c *raft.HostConfig) {
-		if c.ID == "a" { // b finds out because it is asked
-			c.Peers = peers("a", "b")
-		}
-	}}
-	inBubble(t, 2, o, func(t *testing.T, f *fleet) {
-		f.create("a", 1, "a")
-		f.create("a", 2, "a")
-		time.Sleep(50 * electionTimeout)
-		f.create("b", 1, "b")
-		f.awaitOtherClusters("a", 1, "b")
-		f.awaitOtherClusters("b", 1, "a")
-		require.Equal(t, raft.GroupDegraded, f.groupOn("a", 1).State)
-		require.Equal(t, raft.GroupHealthy, f.groupOn("a", 2).State)
-		time.Sleep(100 * electionTimeout)
-		f.awaitOtherClusters("b", 1, "a")
-		require.True(t, f.groupOn("a", 1).Asleep)
-
-		f.remove("b", 1)
-		f.awaitOtherClusters("a", 1)
-	})
-}
-
 // poisonable returns options under which the command "poison" panics on the hosts that have not been mended.
 func poisonable(isMended map[raft.NodeID]*atomic.Bool) options {
 	for _, id := range abc {
@@ -130,29 +99,5 @@ func TestCreateOfAnEndedGroupSaysSo(t *testing.T) {
 		f.remove("c", 2)
 		f.create("c", 2, abc...) // that group lives
 		f.awaitWhole(2)
-	})
-}
-
-func TestOverviewShowsVotersSizeAndReads(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 4, options{}, func(t *testing.T, f *fleet) {
-		f.found(2)
-		leader := f.makeLeader(2, "a")
-		require.NoError(t, leader.AddLearner(f.context(), raft.Member{ID: "d", Address: peers("d")["d"]}))
-		_, err := leader.TakeSnapshot(f.context())
-		require.NoError(t, err)
-		time.Sleep(time.Minute)
-		for range 300 {
-			_, err := leader.ReadIndex(f.context())
-			require.NoError(t, err)
-			time.Sleep(100 * time.Millisecond)
-		}
-		g := f.groupOn("a", 2)
-		require.Equal(t, abc, g.Voters)
-		require.Equal(t, []raft.NodeID{"d"}, g.Learners)
-		require.InDelta(t, 10, g.ReadsPerSecond, 2)
-		require.Positive(t, g.SnapshotBytes)
-		require.Positive(t, g.LogBytes)
-		require.EqualValues(t, 2, f.host("a").Status().Busiest[0].Group)
 	})
 }

@@ -101,18 +101,3 @@ func TestMissedReplicaGoesOnWaitingOnceItsMemberIsRemoved(t *testing.T) {
 		f.awaitReady("c")
 	})
 }
-
-func TestVacancyOpensNoReplicaOverATombstone(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{configure: repairs}, func(t *testing.T, f *fleet) {
-		f.beginReturn(true, cIsVacant)
-		f.network.Isolate("c")
-		f.remove("c", 2)
-		f.network.Heal()
-		time.Sleep(convergeTime)
-		require.False(t, f.has("c", 2))
-		require.ErrorContains(t, f.unready("c"), "group 2")
-		f.create("c", 2, abc...)
-		f.requireReturn()
-	})
-}

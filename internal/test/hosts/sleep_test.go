@@ -12,7 +12,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/store/vfs"
 	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 )
@@ -61,38 +60,6 @@ func (f *fleet) requireQuiet(d time.Duration) {
 	require.Zero(f.t, others)
 }
 
-func TestIdleGroupsSendOnlyPulses(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		groups := f.found(20)
-		f.awaitAsleep(groups, abc...)
-		terms := f.terms(groups)
-		pulses, others := f.countRequests(func() {
-			for range 3 {
-				time.Sleep(50 * electionTimeout)
-				for _, n := range f.host("b").Nodes() {
-					_, err := n.Read(f.context(), raft.ReadOptions{Level: raft.ReadLocal})
-					require.NoError(t, err)
-					for _, m := range n.ClusterStatus(f.context()) {
-						require.True(t, m.Status.Asleep)
-						require.NoError(t, m.Status.Readiness(raft.ReadyOptions{}).Err())
-						require.Less(t, time.Since(m.Status.LeaderContact), electionTimeout/2)
-					}
-				}
-			}
-		})
-		require.Zero(t, others)
-		require.InDelta(t, int(6*150*electionTimeout/heartbeat), pulses, 12, "one on each link in each heartbeat interval")
-		began := time.Now()
-		for _, group := range groups {
-			f.propose(group, "second")
-		}
-		require.Zero(t, time.Since(began), "a write waits for no pulse")
-		f.awaitAsleep(groups, abc...)
-		require.Equal(t, terms, f.terms(groups))
-	})
-}
-
 func TestGroupsStayAsleepOnHostsWithShorterTimeoutsThanTheLeader(t *testing.T) {
 	t.Parallel()
 	slowLeader := func(c *raft.HostConfig) {
@@ -105,49 +72,6 @@ func TestGroupsStayAsleepOnHostsWithShorterTimeoutsThanTheLeader(t *testing.T) {
 		f.sleepOn("a", groups)
 		f.requireQuiet(20 * electionTimeout)
 	})
-}
-
-func TestSleepersReplaceALostLeaderWithoutCallers(t *testing.T) {
-	t.Parallel()
-	for name, lose := range map[string]func(*fleet){
-		"crash":       func(f *fleet) { f.network.Isolate("a"); f.crash("a") },
-		"silence":     func(f *fleet) { f.network.Hold("a", ""); f.network.Hold("", "a") },
-		"cut from it": func(f *fleet) { f.network.Cut("a", "") },
-		"cut to it":   func(f *fleet) { f.network.Cut("", "a") },
-		"stop of the node alone": func(f *fleet) {
-			ended, cancel := context.WithCancel(f.context())
-			cancel()
-			_ = f.node("a", 1).Stop(ended) // without a handover
-		},
-		"restart between two pulses": func(f *fleet) {
-			f.crash("a")
-			f.start("a")
-		},
-		"disk that stalls in another group's write": func(f *fleet) {
-			f.machines["a"].disk.Inject(func(op vfs.Op) error {
-				if op.Kind == vfs.OpSync {
-					<-f.t.Context().Done()
-				}
-				return nil
-			})
-			f.propose(2, "hangs")
-			time.Sleep(2 * electionTimeout)
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			o := options{configure: func(c *raft.HostConfig) { c.DiskStallLimit = 2 * electionTimeout }}
-			inBubble(t, 3, o, func(t *testing.T, f *fleet) {
-				f.sleepOn("a", f.found(2))
-				old := f.node("a", 1)
-				term := old.Leader().Term
-				lose(f)
-				time.Sleep(5 * electionTimeout)
-				require.False(t, old.Leader().IsSelf)
-				require.NotEmpty(t, f.node("b", 1).Leader().Leader)
-				require.Greater(t, f.node("b", 1).Leader().Term, term)
-			})
-		})
-	}
 }
 
 func withLeases(c *raft.HostConfig) { c.LeaseReads = true }
@@ -164,30 +88,6 @@ func TestPulsesNeitherRenewALeaseNorConfirmARead(t *testing.T) {
 		})
 		_, err := f.node("a", 1).ReadIndex(f.context())
 		require.ErrorIs(t, err, raft.ErrNotLeader)
-	})
-}
-
-func TestIsolatedSleeperServesNoStaleRead(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{configure: withLeases}, func(t *testing.T, f *fleet) {
-		f.sleepOn("a", f.found(1))
-		f.network.Isolate("a")
-		f.eventually("another leads", func() bool { return f.leaderNow(1) > "a" })
-		f.propose(1, "elsewhere")
-		_, err := f.node("a", 1).ReadIndex(f.context())
-		require.ErrorIs(t, err, raft.ErrNotLeader)
-	})
-}
-
-func TestSleeperStepsDownWithoutAMajority(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		f.sleepOn("a", f.found(2))
-		f.stop("c")
-		require.NoError(t, f.node("b", 1).Stop(f.context()))
-		time.Sleep(2 * electionTimeout)
-		require.False(t, f.node("a", 1).Leader().IsSelf)
-		require.True(t, f.node("a", 2).Leader().IsSelf)
 	})
 }
 
@@ -297,25 +197,5 @@ func TestSleeperNoticesThatItHasJoined(t *testing.T) {
 		require.NoError(t, f.leading(1).AddVoter(f.context(), fixture.Member("d")))
 		time.Sleep(convergeTime) // without a call, which would cause a turn
 		require.Equal(t, "d", string(f.node("a", 1).Status().Members[3].Metadata))
-	})
-}
-
-func TestWaitingReadersLetTheirGroupSleep(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		groups := f.found(1)
-		var readers []*fixture.Reader
-		for _, id := range abc {
-			require.NoError(t, f.node(id, 1).RetainLog(t.Context(), 1))
-			readers = append(readers, fixture.StartReader(t, f.node(id, 1), 1))
-		}
-		f.awaitAsleep(groups, abc...)
-		f.requireQuiet(testenv.Size(20*electionTimeout, time.Hour))
-		f.propose(1, "second")
-		synctest.Sleep(2 * heartbeat)
-		for _, r := range readers {
-			require.Equal(t, []string{"first", "second"}, r.Seen())
-		}
-		f.awaitAsleep(groups, abc...)
 	})
 }

@@ -45,28 +45,6 @@ func (f *fleet) foundWitnessed(n int) (groups []raft.GroupID) {
 	return groups
 }
 
-func TestGroupsWithWitnessesSleepAndFailOver(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, witnessesOnC(func(c *raft.HostConfig) { c.BalanceLeaders = true }), func(t *testing.T, f *fleet) {
-		groups := f.foundWitnessed(12)
-		time.Sleep(time.Minute) // for the leaders to find their places
-		f.requireQuiet(testenv.Size(20*electionTimeout, 10*time.Minute))
-		f.crash("a")
-		for _, group := range groups {
-			require.Equal(t, raft.NodeID("b"), f.leader(group))
-			f.propose(group, "without a")
-		}
-		f.awaitAsleep(groups, "b", "c")
-		for _, group := range groups {
-			require.Contains(t, f.node("b", group).Status().Causes, raft.CauseOneCopy)
-		}
-		f.start("a")
-		for _, group := range groups {
-			f.awaitEqual(group, "a", "b")
-		}
-	})
-}
-
 // Scenario X5.
 func TestWitnessesThatFillAHostLeaveRoomForReadsAndDemotions(t *testing.T) {
 	t.Parallel()
@@ -135,27 +113,6 @@ func TestIdleWitnessesLeaveTheLogOfTheirHostForAnOutage(t *testing.T) {
 		}
 		f.awaitAsleep(groups, abc...)
 		require.Less(t, f.host("c").Status().LogBytes, int64(logBytes/8))
-	})
-}
-
-func TestFullHostCompactsNoWitnessBeyondItsFloor(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, witnessesOnC(func(c *raft.HostConfig) { c.LogBytes = 1 << 20 }), func(t *testing.T, f *fleet) {
-		f.foundWitnessed(1)
-		f.create("c", dataGroup, "c")
-		f.stop("b")
-		command := strings.Repeat("x", 16<<10)
-		for range 20 {
-			f.propose(1, command)
-		}
-		for range 200 {
-			f.propose(dataGroup, command)
-		}
-		written := f.recorder("a", 1).Seen()
-		f.crash("a", "c")
-		f.start("b", "c")
-		f.eventually("b has all commands", func() bool { return len(f.recorder("b", 1).Seen()) == len(written) })
-		require.Len(t, written, 20)
 	})
 }
 

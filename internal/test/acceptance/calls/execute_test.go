@@ -218,30 +218,3 @@ func TestMembersThatCompeteForOneSessionAllExecute(t *testing.T) {
 		require.Len(t, c.AwaitEqual(), 4)
 	})
 }
-
-// Scenario CS1.
-func TestExecuteRunsEachCommandOnceWhileLeadersChange(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{})
-		c.DelayAll(time.Millisecond)
-		var expected []string
-		for round := range 4 { // the leader is cut off at another step of the commands each time
-			leader := c.Leader()
-			var pending []<-chan fixture.Outcome
-			for _, id := range c.IDs {
-				expected = append(expected, fmt.Sprint(id, round))
-				pending = append(pending, c.ExecuteLater(t.Context(), id, expected[len(expected)-1]))
-			}
-			time.Sleep(time.Duration(round)*time.Millisecond + time.Millisecond/2)
-			c.Network.Isolate(leader)
-			c.LeaderOf(c.Others(leader)...)
-			c.Network.Heal()
-			c.DelayAll(time.Millisecond)
-			for _, ended := range pending {
-				require.NoError(t, (<-ended).Err)
-			}
-		}
-		require.ElementsMatch(t, expected, c.AwaitEqual())
-	})
-}

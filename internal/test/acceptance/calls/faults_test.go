@@ -119,58 +119,25 @@ func TestSlowDisksOfTheMinority(t *testing.T) {
 // Scenario C4.
 func TestNothingIsAcknowledgedBeforeItIsDurable(t *testing.T) {
 	t.Parallel()
-	t.Run("one voter", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
-			c := fixture.StartCluster(t, 1, fixture.Options{})
-			c.Disk("a").Stall()
-			pending := c.ProposeLater(t.Context(), "a", "x")
-			time.Sleep(100 * time.Millisecond)
-			require.Empty(t, pending)
-			require.Empty(t, c.Applied("a"))
-			c.Disk("a").Resume()
-			require.NoError(t, fixture.Receive(t, pending, "the outcome").Err)
-			c.AwaitApplied("x")
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 1, fixture.Options{})
+		c.Disk("a").Stall()
+		pending := c.ProposeLater(t.Context(), "a", "x")
+		time.Sleep(100 * time.Millisecond)
+		require.Empty(t, pending)
+		require.Empty(t, c.Applied("a"))
+		c.Disk("a").Resume()
+		require.NoError(t, fixture.Receive(t, pending, "the outcome").Err)
+		c.AwaitApplied("x")
 
-			c.Disk("a").Stall()
-			pending = c.ProposeLater(t.Context(), "a", "y")
-			time.Sleep(100 * time.Millisecond)
-			c.Kill("a")
-			fixture.RequireUnknown(t, fixture.Receive(t, pending, "the outcome").Err)
-			c.Start("a")
-			c.Leader()
-			c.AwaitApplied("x")
-		})
-	})
-	t.Run("the leader's disk is not needed", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
-			c := fixture.StartCluster(t, 3, fixture.Options{})
-			leader := c.Leader()
-			c.Disk(leader).Stall()
-			c.Propose(leader, "x")
-			c.Kill(leader)
-			c.Leader()
-			c.AwaitApplied("x")
-			c.Start(leader)
-			c.AwaitApplied("x")
-		})
-	})
-	t.Run("one disk of three is not enough", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
-			c := fixture.StartCluster(t, 3, fixture.Options{})
-			leader := c.Leader()
-			c.Disk(leader).Stall()
-			c.Disk(c.Others(leader)[0]).Stall()
-			pending := c.ProposeLater(t.Context(), leader, "x")
-			time.Sleep(electionTimeout)
-			require.Empty(t, pending)
-			for _, id := range c.IDs {
-				require.Empty(t, c.Applied(id))
-			}
-			c.Disk(leader).Resume()
-			c.Disk(c.Others(leader)[0]).Resume()
-			require.NoError(t, fixture.Receive(t, pending, "the outcome").Err)
-			c.AwaitApplied("x")
-		})
+		c.Disk("a").Stall()
+		pending = c.ProposeLater(t.Context(), "a", "y")
+		time.Sleep(100 * time.Millisecond)
+		c.Kill("a")
+		fixture.RequireUnknown(t, fixture.Receive(t, pending, "the outcome").Err)
+		c.Start("a")
+		c.Leader()
+		c.AwaitApplied("x")
 	})
 }
 

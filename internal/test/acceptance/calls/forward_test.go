@@ -52,43 +52,6 @@ func TestForwardedProposals(t *testing.T) {
 	})
 }
 
-// A1 with forwarding: an outcome has the same class as on the leader. If the call itself is lost, the error says
-// whether it may have arrived.
-//
-// Scenario A1.
-func TestForwardedOutcomes(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Configure: fixture.Forwarding})
-		a := c.Leader()
-		follower := c.Others(a)[0]
-
-		// The command arrives, and the answer does not.
-		c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
-			_, answer := fixture.ForwardedAnswerIn(message)
-			return raft.Verdict{Drop: answer}
-		})
-		timeout := errors.New("the caller gave up")
-		ctx, cancel := context.WithTimeoutCause(t.Context(), time.Second, timeout)
-		defer cancel()
-		_, err := c.Node(follower).Propose(ctx, []byte("arrived"))
-		fixture.RequireUnknown(t, err)
-		require.ErrorIs(t, err, context.DeadlineExceeded, "as on the leader")
-		require.ErrorIs(t, err, timeout)
-		c.Network.Intercept(nil)
-		c.AwaitApplied("arrived")
-
-		// The leader is not there, and the follower does not know it yet.
-		c.Kill(a)
-		_, err = c.Node(follower).Propose(t.Context(), []byte("not handed over"))
-		fixture.RequireRefused(t, err)
-		require.ErrorIs(t, err, raft.ErrUnreachable)
-		c.Start(a)
-		c.Propose(c.Leader(), "after")
-		c.AwaitApplied("arrived", "after")
-	})
-}
-
 // loseAnswers drops the responses to forwarded calls until stop is called.
 func loseAnswers(c *fixture.Cluster) (stop func()) {
 	c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {

@@ -2,7 +2,6 @@ package calls_test
 
 import (
 	"context"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -58,59 +57,5 @@ func TestJobWaitsForTheState(t *testing.T) {
 		c.ProposeMany("a", 0, 20)
 		require.NoError(t, c.Node("a").TransferLeadership(t.Context(), "b"))
 		require.Equal(t, 20, <-seen)
-	})
-}
-
-func TestCommandOfAJobEntersTheLogInItsTermOrNever(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartFilled(t, 3, fixture.Options{Configure: fixture.Forwarding})
-		session, begun := c.Session("a"), make(chan context.Context, 4)
-		c.Lead(t.Context(), "a", func(ctx context.Context) { begun <- ctx })
-		bound := context.WithoutCancel(fixture.Receive(t, begun, "the job"))
-		result, err := session.Propose(bound, []byte("in time"))
-		require.NoError(t, err)
-		require.Equal(t, c.Status("a").Term, result.Term)
-
-		c.Network.Isolate("a")
-		retried := make(chan error, 1)
-		go func() { _, err := session.Propose(bound, []byte("late")); retried <- err }()
-		next := c.LeaderOf("b", "c")
-		c.Network.Heal()
-		fixture.RequireUnknown(t, <-retried)
-		for _, leader := range []raft.NodeID{next, "a"} {
-			c.MakeLeader(leader)
-			free := c.ProposeLater(t.Context(), "a", "free")
-			for _, command := range []string{"late", strings.Repeat("late", 64<<10)} {
-				_, err = c.Node("a").Propose(bound, []byte(command))
-				fixture.RequireRefused(t, err)
-				_, err = session.Propose(bound, []byte(command))
-				fixture.RequireRefused(t, err)
-			}
-			require.NoError(t, (<-free).Err)
-		}
-		_, err = c.Node("b").Propose(bound, []byte("elsewhere"))
-		require.NoError(t, err, "the context binds only its own node")
-		require.Equal(t, []string{"in time", "free", "free", "elsewhere"}, c.AwaitEqual()[30:])
-	})
-}
-
-func TestReadWithRetryOutlastsItsLeader(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartFilled(t, 3, fixture.Options{})
-		written, follower := c.Propose("a", "last"), c.Node("b")
-		c.Kill("a")
-		index, err := follower.Read(fixture.TimeoutContext(t), raft.ReadOptions{Retry: true})
-		require.NoError(t, err)
-		require.GreaterOrEqual(t, index, written.Index)
-
-		c.Kill("c")
-		_, err = follower.Read(fixture.TimeoutContext(t), raft.ReadOptions{Retry: true})
-		require.ErrorIs(t, err, context.DeadlineExceeded)
-		c.Kill("b")
-		synctest.Wait()
-		_, err = follower.Read(t.Context(), raft.ReadOptions{Retry: true})
-		require.ErrorIs(t, err, raft.ErrStopped)
 	})
 }

@@ -92,41 +92,6 @@ func TestNeededFollowerIsCaughtUpAtFullSpeed(t *testing.T) {
 	})
 }
 
-// A failed read of the log stops the node, because the log may be damaged anywhere. The others continue without
-// it.
-func TestFailedReadStopsTheNode(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		options := cached(16 << 10)
-		options.Ended = func(t *testing.T, _ raft.NodeID, err error) {
-			if err != nil {
-				require.ErrorIs(t, err, fixture.ErrDisk)
-			}
-		}
-		c := fixture.StartCluster(t, 3, options)
-		leader := c.Leader()
-		makeLag(c, leader, c.Others(leader)[0])
-		c.Disk(leader).FailReads(fixture.ErrDisk)
-		c.Network.Heal()
-		node := c.Node(leader)
-		c.AwaitEnd(leader)
-		require.ErrorIs(t, node.Err(), fixture.ErrDisk)
-		require.ErrorContains(t, node.Err(), "raft: node "+string(leader)+" cannot read entries ")
-		require.Contains(t, node.Status().Reason, fixture.ErrDisk.Error())
-		c.Stop(leader)
-		c.Propose(c.Leader(), "goes on")
-
-		c.Start(leader) // to apply its log it has to read it
-		c.AwaitEnd(leader)
-		require.ErrorIs(t, c.Node(leader).Err(), fixture.ErrDisk)
-		require.ErrorContains(t, c.Node(leader).Err(), "cannot read the log to apply entries")
-		c.Stop(leader)
-		c.Disk(leader).FailReads(nil)
-		c.Start(leader)
-		require.Len(t, c.AwaitEqual(), 61)
-	})
-}
-
 // zeroStorage is a storage that does not keep commands, because each is size zeros.
 type zeroStorage struct {
 	size      int

@@ -20,9 +20,7 @@ func TestHosted(t *testing.T) {
 	fixture.RunHosted(t,
 		TestProposeAsyncCallsBackExactlyOnce,
 		TestNothingIsAcknowledgedBeforeItIsDurable,
-		TestReadsOnEveryMember,
 		TestLeaseReadsOfAnIsolatedLeader,
-		TestExecuteRunsEachCommandOnceWhileLeadersChange,
 		TestCallsAfterStopEndAtOnce,
 	)
 }

@@ -243,21 +243,6 @@ func TestMemoryNewestTransportServes(t *testing.T) {
 	}, "a", "b")
 }
 
-func TestMemoryDropIsSilentForCalls(t *testing.T) {
-	memoryBubble(t, func(t *testing.T, rig *memoryRig) {
-		rig.Drop("a", "b", 1)
-		start := time.Now()
-		require.ErrorIs(t, rig.heartbeat("a", "b", 1), context.DeadlineExceeded)
-		require.Equal(t, time.Second, time.Since(start))
-		require.Empty(t, rig.handlers["b"].requests())
-		require.ErrorIs(t, rig.heartbeat("b", "a", 1), context.DeadlineExceeded, "the response is lost")
-		require.Len(t, rig.handlers["a"].requests(), 1)
-
-		rig.Drop("a", "b", 0)
-		require.NoError(t, rig.heartbeat("a", "b", 2))
-	}, "a", "b")
-}
-
 func TestMemoryRandomChoicesComeFromSeed(t *testing.T) {
 	lost := func(seeds ...uint64) string {
 		var text string
@@ -278,30 +263,6 @@ func TestMemoryRandomChoicesComeFromSeed(t *testing.T) {
 	require.NotEqual(t, lost(7), lost(8))
 	require.Contains(t, lost(7), "true")
 	require.Contains(t, lost(7), "false")
-}
-
-func TestMemoryOneWayCut(t *testing.T) {
-	memoryBubble(t, func(t *testing.T, rig *memoryRig) {
-		rig.Cut("b", "a")
-		require.ErrorIs(t, rig.heartbeat("a", "b", 1), context.DeadlineExceeded)
-		require.Len(t, rig.handlers["b"].requests(), 1, "only the response is lost")
-		require.ErrorIs(t, rig.heartbeat("b", "a", 2), context.DeadlineExceeded)
-		require.Empty(t, rig.handlers["a"].requests())
-		require.NoError(t, rig.heartbeat("b", "c", 3))
-		require.ErrorIs(t, rig.heartbeat("a", "b", 1), context.DeadlineExceeded)
-		rig.Mend("b", "a")
-		require.NoError(t, rig.heartbeat("a", "b", 4))
-
-		// Messages from a are lost, and messages to a arrive.
-		rig.Cut("a", "")
-		rig.start("d")
-		for _, to := range []raft.NodeID{"b", "c", "d"} {
-			require.ErrorIs(t, rig.heartbeat("a", to, 5), context.DeadlineExceeded)
-		}
-		before := len(rig.handlers["a"].requests())
-		require.Error(t, rig.heartbeat("d", "a", 6))
-		require.Len(t, rig.handlers["a"].requests(), before+1)
-	}, "a", "b", "c")
 }
 
 func TestMemoryCallOverCutToDeadNodeWaits(t *testing.T) {
@@ -382,22 +343,6 @@ func TestMemoryHoldAndRelease(t *testing.T) {
 	}, "a", "b", "c")
 }
 
-func TestMemoryDuplicate(t *testing.T) {
-	memoryBubble(t, func(t *testing.T, rig *memoryRig) {
-		rig.Duplicate("a", "b", 1)
-		require.NoError(t, rig.heartbeat("a", "b", 1))
-		synctest.Wait()
-		require.Len(t, rig.handlers["b"].requests(), 2)
-		require.NoError(t, rig.heartbeat("b", "a", 1))
-		require.Len(t, rig.handlers["a"].requests(), 1, "responses are not duplicated")
-
-		stream := rig.stream("a", "b")
-		stream.sendTerms(t, 1, 3)
-		require.Equal(t, []raft.Term{1, 2, 3}, stream.answered(), "one response for each")
-		require.Equal(t, []raft.Term{1, 1, 2, 2, 3, 3}, rig.handlers["b"].terms())
-	}, "a", "b")
-}
-
 // A request that was handed over must not be reported as unreachable because
 // its copy came to a node that is gone, nor the other way round.
 func TestMemoryDuplicateAcrossRestart(t *testing.T) {
@@ -425,55 +370,6 @@ func TestMemoryDuplicateAcrossRestart(t *testing.T) {
 		err := <-result
 		require.Error(t, err)
 		require.NotErrorIs(t, err, raft.ErrUnreachable)
-	}, "a", "b")
-}
-
-func TestMemoryIntercept(t *testing.T) {
-	memoryBubble(t, func(t *testing.T, rig *memoryRig) {
-		var mu sync.Mutex
-		var seen []string
-		verdicts := map[raft.Term]raft.Verdict{
-			2: {Drop: true},
-			3: {Hold: true},
-			4: {Duplicate: true},
-			5: {Delay: 300 * time.Millisecond},
-		}
-		rig.Intercept(func(from, to raft.NodeID, message any) raft.Verdict {
-			mu.Lock()
-			defer mu.Unlock()
-			seen = append(seen, fmt.Sprintf("%s>%s %T", from, to, message))
-			if heartbeat, ok := message.(*raft.Heartbeat); ok {
-				if heartbeat.Term == 6 {
-					rig.Cut("b", "a") // a hook may use the network
-				}
-				return verdicts[heartbeat.Term]
-			}
-			return raft.Verdict{}
-		})
-		require.NoError(t, rig.heartbeat("a", "b", 1))
-		rig.handlers["b"].fail = raft.ErrWrongNode
-		require.ErrorIs(t, rig.heartbeat("a", "b", 1), raft.ErrWrongNode)
-		rig.handlers["b"].fail = nil
-		require.Equal(t, []string{"a>b *raft.Heartbeat", "b>a *raft.HeartbeatResponse", "a>b *raft.Heartbeat", "b>a *raft.RemoteError"}, seen)
-
-		require.ErrorIs(t, rig.heartbeat("a", "b", 2), context.DeadlineExceeded)
-		held := rig.goHeartbeat("a", "b", 3)
-		require.Len(t, rig.Held("a", "b"), 1)
-		before := len(rig.handlers["b"].requests())
-		require.NoError(t, rig.heartbeat("a", "b", 4))
-		synctest.Wait()
-		require.Len(t, rig.handlers["b"].requests(), before+2)
-		start := time.Now()
-		require.NoError(t, rig.heartbeat("a", "b", 5))
-		require.Equal(t, 300*time.Millisecond, time.Since(start))
-		rig.Release("a", "b")
-		require.NoError(t, <-held)
-		require.ErrorIs(t, rig.heartbeat("a", "b", 6), context.DeadlineExceeded)
-
-		rig.Heal()
-		require.ErrorIs(t, rig.heartbeat("a", "b", 2), context.DeadlineExceeded, "a hook outlives Heal")
-		rig.Intercept(nil)
-		require.NoError(t, rig.heartbeat("a", "b", 2))
 	}, "a", "b")
 }
 

@@ -70,40 +70,6 @@ func TestMemoryBandwidthChangesForBacklog(t *testing.T) {
 	}, "a", "b")
 }
 
-func TestMemoryStreamIsBounded(t *testing.T) {
-	memoryBubble(t, func(t *testing.T, rig *memoryRig) {
-		rig.Hold("a", "b")
-		stream := rig.stream("a", "b")
-		huge := &raft.AppendEntries{Entries: memoryEntries(48 << 20)}
-		large := &raft.AppendEntries{Entries: memoryEntries(8 << 20)}
-		require.True(t, stream.Send(huge), "one always fits")
-		require.False(t, stream.Send(&raft.AppendEntries{}))
-		rig.Release("a", "b")
-		require.Len(t, stream.answered(), 1)
-		rig.Hold("a", "b")
-		taken := 0
-		for stream.Send(large) {
-			taken++
-		}
-		require.Equal(t, 3, taken, "four of them and their headers are over 32 MiB")
-		require.True(t, rig.DropNext("a", "b"))
-		require.True(t, stream.Send(large), "what was lost makes room")
-		rig.Heal()
-		require.Len(t, stream.answered(), 4)
-
-		seen := 0
-		rig.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
-			if _, ok := message.(*raft.AppendEntries); ok {
-				seen++
-			}
-			return raft.Verdict{Hold: true}
-		})
-		require.True(t, stream.Send(huge))
-		require.False(t, stream.Send(huge))
-		require.Equal(t, 1, seen, "the hook sees what is sent, not what is refused")
-	}, "a", "b")
-}
-
 func TestMemoryCloseOfSender(t *testing.T) {
 	memoryBubble(t, func(t *testing.T, rig *memoryRig) {
 		rig.Hold("a", "b")

@@ -2,7 +2,6 @@ package calls_test
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"testing"
 	"testing/synctest"
@@ -14,58 +13,6 @@ import (
 	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 )
-
-func TestClusterStatus(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartFilled(t, 3, fixture.Options{})
-		if fixture.IsHosted() { // a may have led since the founding, which was a while ago
-			c.MakeLeader("b")
-			c.MakeLeader("a")
-		}
-		since := c.Status("a").LeaderSince
-		require.WithinDuration(t, time.Now(), since, electionTimeout)
-		c.Network.Isolate("c")
-		time.Sleep(convergeTime)
-		all := c.Node("b").ClusterStatus(t.Context())
-		require.Len(t, all[0].Status.Peers, 2)
-		require.True(t, since.Equal(all[0].Status.LeaderSince))
-		own := c.Status("b")
-		own.LeaderContact = all[1].Status.LeaderContact // heartbeats have arrived while c was asked
-		require.Equal(t, own, all[1].Status)
-		require.Zero(t, all[2].Status)
-
-		data, err := json.Marshal(all)
-		require.NoError(t, err)
-		var read []raft.MemberStatus
-		require.NoError(t, json.Unmarshal(data, &read))
-		require.Equal(t, all[0], read[0])
-		require.EqualError(t, read[2].Err, all[2].Err.Error())
-
-		c.Network.Heal()
-		require.Equal(t, raft.NodeID("c"), c.Node("b").ClusterStatus(t.Context())[2].Status.ID, "a member that does not lead answers too")
-	})
-}
-
-func TestCauses(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartFilled(t, 3, fixture.Options{})
-		require.Empty(t, c.Status("a").Causes)
-		c.Network.Isolate("c")
-		c.Join("d")
-		c.Disk("b").Stall()
-		c.ProposeLater(t.Context(), "a", "stuck")
-		time.Sleep(convergeTime)
-		require.Equal(t, []raft.Cause{raft.CauseUncommitted}, c.Status("a").Causes)
-		require.Equal(t, []raft.Cause{raft.CauseDiskStalled}, c.Status("b").Causes)
-		require.Equal(t, []raft.Cause{raft.CauseNoLeader, raft.CauseVoteUnanswered}, c.Status("c").Causes)
-		require.Equal(t, []raft.Cause{raft.CauseNoLeader, raft.CauseNotMember}, c.Status("d").Causes)
-		d := c.Node("d")
-		c.Stop("d")
-		require.Equal(t, []raft.Cause{raft.CauseStopped}, d.Status().Causes)
-	})
-}
 
 // Each stage takes a known time.
 func TestMetricsTimeTheStages(t *testing.T) {

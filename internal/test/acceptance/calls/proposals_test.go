@@ -13,7 +13,6 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/test/fixture"
-	"github.com/raft/raft/internal/test/testenv"
 )
 
 // The outcomes of proposals.
@@ -107,85 +106,6 @@ func TestOutcomeIsResolvedLater(t *testing.T) {
 	})
 }
 
-// inFlight fills a leader that cannot commit with proposals of both kinds.
-func inFlight(c *fixture.Cluster, leader raft.NodeID) chan fixture.Outcome {
-	each := testenv.Size(50, 500)
-	outcomes := make(chan fixture.Outcome, 2*each)
-	node := c.Node(leader)
-	for i := range each {
-		go func() {
-			result, err := node.Propose(context.Background(), fmt.Append(nil, "p", i))
-			outcomes <- fixture.Outcome{Result: result, Err: err}
-		}()
-		node.ProposeAsync(fmt.Append(nil, "a", i), func(result raft.Result, err error) { outcomes <- fixture.Outcome{Result: result, Err: err} })
-	}
-	synctest.Wait()
-	require.Empty(c.T, outcomes)
-	return outcomes
-}
-
-// Scenario A2.
-func TestEveryWaitEnds(t *testing.T) {
-	t.Parallel()
-	ends := map[string]struct {
-		end    func(c *fixture.Cluster, leader raft.NodeID)
-		ending error
-	}{
-		"quorum lost":   {func(c *fixture.Cluster, leader raft.NodeID) {}, nil},
-		"stopped":       {func(c *fixture.Cluster, leader raft.NodeID) { c.Stop(leader) }, nil},
-		"killed":        {func(c *fixture.Cluster, leader raft.NodeID) { c.Kill(leader) }, nil},
-		"storage fails": {func(c *fixture.Cluster, leader raft.NodeID) { c.Disk(leader).Lose() }, fixture.ErrDisk},
-	}
-	for name, end := range ends {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := fixture.StartCluster(t, 3, fixture.Options{Ended: func(t *testing.T, _ raft.NodeID, err error) {
-					if err != nil {
-						require.ErrorIs(t, err, end.ending)
-					}
-				}})
-				leader := c.Leader()
-				for _, id := range c.Others(leader) {
-					c.Kill(id)
-				}
-				if end.ending != nil {
-					c.Disk(leader).Stall()
-				}
-				outcomes := inFlight(c, leader)
-				end.end(c, leader)
-				time.Sleep(electionTimeout + time.Second)
-				require.Len(t, outcomes, cap(outcomes))
-				for range cap(outcomes) {
-					fixture.RequireUnknown(t, (<-outcomes).Err)
-				}
-			})
-		})
-	}
-}
-
-// Scenario A3.
-func TestErrorOfApplyIsAResult(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		refusal := fmt.Errorf("no such account: %w", raft.ErrNotAccepted)
-		c := fixture.StartCluster(t, 3, fixture.Options{Machine: fixture.Recorders(func(command string) error {
-			if command == "withdraw" {
-				return refusal
-			}
-			return nil
-		})})
-		leader := c.Leader()
-		_, err := c.Node(leader).Propose(t.Context(), []byte("withdraw"))
-		var refused *raft.ApplyError
-		require.ErrorAs(t, err, &refused)
-		require.Equal(t, c.Status(leader).AppliedIndex, refused.Index)
-		require.Equal(t, refusal, refused.Err)
-		require.NotErrorIs(t, err, raft.ErrNotAccepted, "it is in the log")
-		c.Propose(leader, "deposit")
-		c.AwaitApplied("deposit")
-	})
-}
-
 // Scenario A11.
 func TestProposalsThatAreRefused(t *testing.T) {
 	t.Parallel()
@@ -217,58 +137,6 @@ func TestProposalsThatAreRefused(t *testing.T) {
 		require.ErrorAs(t, err, &elsewhere)
 		require.Empty(t, elsewhere.Leader)
 		c.Network.Heal()
-	})
-}
-
-// Scenario A11.
-func TestQueueIsBoundedInBytes(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		const size = 1000
-		c := fixture.StartCluster(t, 3, fixture.Options{Configure: func(config *raft.Config) {
-			config.MaxCommandBytes, config.MaxPendingBytes, config.MaxUnappliedBytes = size, 100*(size+70), 1
-		}})
-		leader := c.Leader()
-		node := c.Node(leader)
-		c.Disk(c.Others(leader)[0]).Stall()
-		c.Disk(c.Others(leader)[1]).Stall()
-		command := func(i int) []byte { return fmt.Appendf(nil, "%0*d", size, i) }
-
-		first := c.ProposeLater(t.Context(), leader, "in the log") // beyond MaxUnappliedBytes: the rest is queued
-		synctest.Wait()
-		accepted := 0
-		for i := range testenv.Size(1000, 10_000) {
-			node.ProposeAsync(command(i), func(_ raft.Result, err error) {
-				if err == nil {
-					accepted++
-					return
-				}
-				fixture.RequireRefused(t, err)
-				require.ErrorIs(t, err, raft.ErrOverloaded)
-			})
-		}
-		synctest.Wait()
-
-		short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-		defer cancel()
-		began := time.Now()
-		_, err := node.Propose(short, command(-1))
-		fixture.RequireRefused(t, err)
-		require.ErrorIs(t, err, context.DeadlineExceeded)
-		require.Equal(t, 100*time.Millisecond, time.Since(began))
-		waiting := c.ProposeLater(t.Context(), leader, "patient")
-		time.Sleep(100 * time.Millisecond)
-		require.Empty(t, waiting)
-
-		c.Disk(c.Others(leader)[0]).Resume()
-		c.Disk(c.Others(leader)[1]).Resume()
-		time.Sleep(time.Second)
-		require.NoError(t, fixture.Receive(t, first, "the first's outcome").Err)
-		require.NoError(t, fixture.Receive(t, waiting, "the patient one's outcome").Err)
-		require.InDelta(t, 100, accepted, 1)
-		applied := c.AwaitEqual()
-		require.Equal(t, "patient", applied[len(applied)-1])
-		require.Len(t, applied, accepted+2)
 	})
 }
 

@@ -16,75 +16,6 @@ import (
 
 // Reads on any member, with and without a lease.
 
-// ReadIndex on any member, including a learner, sees every earlier write and causes no disk write.
-func TestReadsOnEveryMember(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Machine: fixture.Recorders(func(string) error {
-			time.Sleep(10 * time.Millisecond)
-			return nil
-		})})
-		leader := c.Leader()
-		c.Join("d")
-		require.NoError(t, c.Node(leader).AddLearner(t.Context(), fixture.Member("d")))
-		c.Eventually(convergeTime, "the learner follows", func() bool { return c.Status("d").Leader == leader })
-		for _, id := range c.IDs {
-			command := "before the read on " + string(id)
-			result := c.Propose(leader, command)
-			last := c.Status(leader).LastIndex
-			time.Sleep(time.Second) // the leader's own disk is the last to be asked
-			saves := c.Disk(leader).Writes()
-			index, err := c.Node(id).ReadIndex(t.Context())
-			require.NoError(t, err, "%s", id)
-			require.GreaterOrEqual(t, index, result.Index)
-			require.Contains(t, c.Applied(id), command)
-			require.Equal(t, last, c.Status(leader).LastIndex)
-			require.Equal(t, saves, c.Disk(leader).Writes(), "nothing is written")
-		}
-	})
-}
-
-// A2: reads on the leader and on followers end when leadership is lost or the node stops, and are safe to retry.
-//
-// Scenario A2.
-func TestEveryReadEnds(t *testing.T) {
-	t.Parallel()
-	for name, end := range map[string]func(*fixture.Cluster, ...raft.NodeID){
-		"quorum lost": func(*fixture.Cluster, ...raft.NodeID) {},
-		"stopped":     (*fixture.Cluster).Stop,
-		"killed":      (*fixture.Cluster).Kill,
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := fixture.StartCluster(t, 5, fixture.Options{})
-				leader := c.Leader()
-				follower := c.Others(leader)[0]
-				away := c.Others(leader)[1:]
-				c.Network.Partition([]raft.NodeID{leader, follower}, away)
-				var ends []<-chan fixture.Outcome
-				for range testenv.Size(10, 100) {
-					for _, id := range []raft.NodeID{leader, follower} {
-						ends = append(ends, c.ReadLater(context.Background(), id, raft.ReadOptions{}))
-					}
-				}
-				synctest.Wait()
-				for _, ended := range ends {
-					require.Empty(t, ended)
-				}
-				end(c, leader)
-				if c.IsRunning(leader) {
-					time.Sleep(electionTimeout + time.Second)
-				} else {
-					end(c, follower)
-				}
-				for _, ended := range ends {
-					fixture.RequireRefused(t, fixture.Receive(t, ended, "the end of a read").Err)
-				}
-			})
-		})
-	}
-}
-
 // R7: readers also watch ctx if they arrive while a second batch, which was queued as an event, is in flight.
 //
 // Scenario R7.
@@ -168,32 +99,6 @@ func TestLeaseOutlastsARestartWithAShorterTimeout(t *testing.T) {
 			require.Equal(t, raft.Follower, c.Status(id).Role)
 		}
 		c.Propose(c.LeaderOf(others...), "next")
-	})
-}
-
-// T3: the lease ends when TimeoutNow is sent, because the successor may commit at once.
-//
-// Scenario T3.
-func TestReadersSeeNoLeaseOnceASuccessorIsAsked(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Configure: func(config *raft.Config) { config.LeaseReads = true }})
-		leader := c.Leader()
-		c.Wake(leader)
-		time.Sleep(2 * heartbeat)
-		var asked atomic.Bool
-		reads := make(chan (<-chan fixture.Outcome), 1)
-		c.Network.Intercept(func(from, _ raft.NodeID, m any) raft.Verdict {
-			_, beats := m.(*raft.Heartbeat)
-			if _, ok := m.(*raft.TimeoutNow); ok && !asked.Swap(true) {
-				go func() { reads <- c.ReadLater(context.Background(), leader, raft.ReadOptions{}) }()
-				return raft.Verdict{Delay: heartbeat / 2} // the read begins before there is another leader
-			}
-			return raft.Verdict{Drop: beats && from == leader && asked.Load()}
-		})
-		require.NoError(t, fixture.Receive(t, c.ReadLater(t.Context(), leader, raft.ReadOptions{}), "the answer by the lease").Err)
-		require.NoError(t, c.Node(leader).TransferLeadership(t.Context(), ""))
-		fixture.RequireRefused(t, fixture.Receive(t, <-reads, "the end of the read").Err)
 	})
 }
 

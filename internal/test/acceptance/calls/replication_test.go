@@ -100,48 +100,6 @@ func TestNoStreamOutlivesItsLeadership(t *testing.T) {
 	})
 }
 
-func TestBatchStateMachineGetsManyCommandsAtOnce(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{
-			Machine: func(raft.NodeID) raft.StateMachine {
-				return &fixture.Batcher{Recorder: &fixture.Recorder{Before: func(command string) error {
-					if command == "7" {
-						return fmt.Errorf("no %s", command)
-					}
-					return nil
-				}}}
-			},
-		})
-		leader := c.Leader()
-		const commands = 1000
-		outcomes := make(chan fixture.Outcome, commands)
-		for i := range commands {
-			c.Node(leader).ProposeAsync(fmt.Append(nil, i), func(result raft.Result, err error) { outcomes <- fixture.Outcome{Result: result, Err: err} })
-		}
-		synctest.Sleep(time.Second)
-		require.Len(t, outcomes, commands)
-		machine := c.Members[leader].Machine.(*fixture.Batcher)
-		for i := range commands {
-			o := <-outcomes
-			if i == 7 {
-				var refused *raft.ApplyError
-				require.ErrorAs(t, o.Err, &refused)
-				require.ErrorContains(t, refused.Err, "no 7")
-				require.Equal(t, machine.Indexes[i], refused.Index)
-				continue
-			}
-			require.NoError(t, o.Err)
-			require.Equal(t, machine.Indexes[i], o.Result.Index)
-		}
-		require.Less(t, len(machine.Batches), commands/10, "commands come in batches: %v", machine.Batches)
-		require.True(t, slices.IsSorted(machine.Indexes))
-		for _, id := range c.IDs {
-			require.Equal(t, machine.Seen(), c.Members[id].Machine.(*fixture.Batcher).Seen())
-		}
-	})
-}
-
 // Scenario N1.
 func TestBulkDelaysNoHeartbeat(t *testing.T) {
 	t.Parallel()

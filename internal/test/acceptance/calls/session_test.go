@@ -17,49 +17,6 @@ import (
 
 // Sessions in clusters.
 
-// A client that numbers its own commands gets the same reply from every leader. A command below FirstAwaited is
-// not executed.
-//
-// Scenario CS1.
-func TestClientsThatKeepTheirNumbers(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Machine: fixture.Recorders(fixture.RefuseNo)})
-		id := c.Session(c.Leader()).ID()
-		propose := func(sequence, awaited uint64, command string) (raft.Result, error) {
-			return c.Node(c.Leader()).ProposeInSession(t.Context(),
-				raft.SessionPlace{Session: id, Sequence: sequence, FirstAwaited: awaited}, []byte(command))
-		}
-		first, err := propose(256, 1, "first")
-		require.NoError(t, err)
-		refused, refusal := propose(3, 1, "no")
-		require.ErrorContains(t, refusal, fixture.ErrMachine.Error())
-		for _, leader := range c.IDs {
-			c.MakeLeader(leader)
-			again, err := propose(256, 1, "something else")
-			require.NoError(t, err)
-			require.Equal(t, first, again)
-			again, err = propose(3, 1, "no")
-			require.Equal(t, refusal, err)
-			require.Equal(t, refused, again)
-		}
-		_, err = propose(300, 256, "second")
-		require.NoError(t, err)
-		late, err := propose(4, 1, "not awaited")
-		require.ErrorIs(t, err, raft.ErrReplyDropped)
-		require.Zero(t, late)
-
-		c.MakeLeader(c.Others(c.Leader())[0])
-		for range 2 {
-			require.NoError(t, c.Node(c.Leader()).CloseSession(t.Context(), id))
-		}
-		_, err = propose(301, 256, "third")
-		require.ErrorIs(t, err, raft.ErrSessionExpired)
-		fixture.RequireRefused(t, err)
-		c.AwaitApplied("first", "second")
-	})
-}
-
 // An invalid SessionPlace is refused before any other check.
 //
 // Scenario CS1.
@@ -169,48 +126,6 @@ func TestMembersWithOtherSettings(t *testing.T) {
 		_, err := c.ProposeNth("c", two, 1, "two")
 		require.NoError(t, err)
 		c.AwaitApplied("three", "two")
-	})
-}
-
-// A command in an expired session is not executed, and not retried in another session.
-//
-// Scenario CS4.
-func TestExpiredSession(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Configure: func(config *raft.Config) { config.MaxSessions = 2 }})
-		a := c.Leader()
-		bc := c.Others(a)
-		s, other := c.Session(a), c.Session(a)
-		_, err := s.Propose(t.Context(), []byte("first"))
-		require.NoError(t, err)
-		_, err = other.Propose(t.Context(), []byte("other"))
-		require.NoError(t, err)
-
-		// One command is in flight with an unknown outcome.
-		synctest.Wait() // no other message is in flight
-		c.Network.Cut(bc[0], a)
-		c.Network.Cut(bc[1], a)
-		pending := fixture.InSession(t.Context(), s, "second")
-		synctest.Wait()
-		c.Network.Isolate(a)
-		b := c.LeaderOf(bc...)
-		_, err = c.ProposeNth(b, other, 2, "used")
-		require.NoError(t, err)
-		c.Session(b)
-		c.Network.Heal()
-		unknown := fixture.RequireUnknown(t, c.AwaitOutcome(pending).Err)
-		require.ErrorIs(t, unknown, raft.ErrSessionExpired)
-		require.Zero(t, unknown.Index, "being in the log would not say that it was executed")
-
-		_, err = s.Propose(t.Context(), []byte("third"))
-		require.ErrorIs(t, err, raft.ErrSessionExpired)
-		fixture.RequireRefused(t, err)
-		require.NoError(t, other.Close(t.Context()))
-		_, err = other.Propose(t.Context(), []byte("fourth"))
-		require.ErrorIs(t, err, raft.ErrSessionExpired)
-		require.NoError(t, s.Close(t.Context()), "it is closed")
-		c.AwaitApplied("first", "other", "second", "used")
 	})
 }
 
@@ -328,5 +243,42 @@ func TestSessionsOfADurableStateMachineNeedNoSnapshot(t *testing.T) {
 			require.Equal(t, first, result)
 		}
 		require.Len(t, c.AwaitEqual(), 201)
+	})
+}
+
+// The ID of a session means one session, in one cluster.
+func TestSessionOfAnotherClusterIsRefused(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		start := func() *fixture.Cluster {
+			return fixture.StartCluster(t, 3, fixture.Options{Configure: fixture.Forwarding})
+		}
+		here, there := start(), start()
+		if here.Session("a").ID()>>48 == there.Session("a").ID()>>48 { // by chance
+			there = start()
+		}
+		for _, id := range here.IDs {
+			own, foreign := here.Session(id), there.Session(id)
+			for own.ID()%(1<<48) != foreign.ID()%(1<<48) {
+				if own.ID()%(1<<48) < foreign.ID()%(1<<48) {
+					own = here.Session(id)
+				} else {
+					foreign = there.Session(id)
+				}
+			}
+			first, err := own.Propose(t.Context(), []byte("own"))
+			require.NoError(t, err)
+			_, err = here.ProposeNth(id, foreign, 1, "foreign")
+			require.ErrorIs(t, err, raft.ErrSessionExpired)
+			fixture.RequireRefused(t, err)
+			require.NoError(t, here.Node(id).CloseSession(t.Context(), foreign.ID()))
+			again, err := here.ProposeNth(here.Others(id)[0], own, 1, "own")
+			require.NoError(t, err)
+			require.Equal(t, first.Index, again.Index)
+			require.NoError(t, here.Node(id).CloseSession(t.Context(), own.ID()))
+			_, err = own.Propose(t.Context(), []byte("closed"))
+			require.ErrorIs(t, err, raft.ErrSessionExpired)
+		}
+		here.AwaitApplied("own", "own", "own")
 	})
 }

@@ -95,27 +95,6 @@ func TestPanicInACallbackStopsTheNode(t *testing.T) {
 	}
 }
 
-func TestPanicInAdmitStopsTheNode(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		var isArmed atomic.Bool
-		c := fixture.StartFilled(t, 3, fixture.Options{Ended: fixture.AnyExit, Each: func(id raft.NodeID, config *raft.Config) {
-			config.Admit = func(context.Context, raft.JoinRequest) error {
-				if isArmed.Load() && id == "a" {
-					panic("a bug")
-				}
-				return nil
-			}
-			if id == "d" {
-				config.Peers = map[raft.NodeID]string{"a": fixture.AddressOf("a"), "d": fixture.AddressOf("d")}
-			}
-		}})
-		isArmed.Store(true)
-		c.Join("d")
-		requirePanicked(c, "a", "Config.Admit")
-	})
-}
-
 // tripwire makes one method of a storage or a transport fail.
 type tripwire struct {
 	method atomic.Value

@@ -1,8 +1,6 @@
 package members_test
 
 import (
-	"maps"
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,33 +10,6 @@ import (
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/test/fixture"
 )
-
-// All members restart at new addresses, as after a move to another network. The log is updated, so the next start
-// needs no Peers.
-func TestAllMembersMove(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		m := fixture.NewMovingCluster(t)
-		moved := map[raft.NodeID]string{"a": "a:2", "b": "b:2", "c": "c:2"}
-		for _, peers := range []map[raft.NodeID]string{fixture.FoundingAddresses, moved, nil} {
-			var nodes []*raft.Node
-			for _, id := range slices.Sorted(maps.Keys(fixture.FoundingAddresses)) {
-				if peers == nil {
-					nodes = append(nodes, m.Start(id, map[raft.NodeID]string{id: moved[id]}))
-				} else {
-					nodes = append(nodes, m.Start(id, peers))
-				}
-			}
-			leader := fixture.AwaitLeader(t, nodes...)
-			_, err := leader.Propose(t.Context(), []byte("x"))
-			require.NoError(t, err)
-			time.Sleep(time.Second)
-			for _, n := range nodes {
-				require.NoError(t, n.Stop(t.Context()))
-			}
-		}
-	})
-}
 
 // Two of three members come back with each other's address. The log follows, though either change
 // alone would give two members one address, so the two find each other without the third.

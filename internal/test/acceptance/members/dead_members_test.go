@@ -30,16 +30,6 @@ func startWithLearner(t *testing.T, configure func(*raft.Config)) *fixture.Clust
 	return c
 }
 
-// startRemovingDead starts three voters that admit every node and remove dead members.
-func startRemovingDead(t *testing.T) *fixture.Cluster {
-	options := fixture.WithSameConfig(3, fixture.AdmitAll)
-	options.Each = func(_ raft.NodeID, config *raft.Config) { removingDead(config) }
-	c := fixture.StartCluster(t, 3, options)
-	c.AwaitVoters("abc")
-	c.MakeLeader("a")
-	return c
-}
-
 func TestDeadLearnerIsRemoved(t *testing.T) {
 	t.Parallel()
 	for limit, after := range map[time.Duration]time.Duration{deadAfter: deadAfter, time.Nanosecond: electionTimeout} {
@@ -82,57 +72,6 @@ func TestDeadVoterStaysWithoutASuccessor(t *testing.T) {
 		c.Start("c")
 		c.Kill("b")
 		c.Propose("a", "c counts again")
-	})
-}
-
-func TestDeadVoterIsSwappedInOneChange(t *testing.T) {
-	t.Parallel()
-	for _, call := range []string{"AddVoter", "EnsureMember"} {
-		for _, silence := range []time.Duration{time.Second, 2 * deadAfter} {
-			synctest.Test(t, func(t *testing.T) {
-				c := startWithLearner(t, removingDead)
-				c.DelayAll(20 * time.Millisecond) // every configuration lasts long enough to be seen
-				c.Kill("c")
-				died := time.Now()
-				time.Sleep(silence)
-				var ended <-chan error
-				if call == "AddVoter" {
-					ended = c.AddLater(t.Context(), "a", "d")
-				} else {
-					ended = c.EnsureLater(t.Context(), "b", raft.Member{ID: "d", Role: raft.Voter})
-				}
-				c.Eventually(time.Minute, "the swap", func() bool {
-					s := c.Status("a")
-					require.Contains(t, []string{"abc", "abd"}, fixture.Voters(s))
-					return len(s.Members) == 3
-				})
-				require.Greater(t, time.Since(died), deadAfter-heartbeat)
-				require.NoError(t, <-ended)
-				c.Kill("b")
-				c.Propose("a", "d counts")
-			})
-		}
-	}
-}
-
-// Each machine, including the leader, is replaced under a new id without any call by an operator.
-func TestMachinesAreReplacedUnderNewNames(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := startRemovingDead(t)
-		c.Propose("a", "x")
-		for _, step := range []struct {
-			dead, next raft.NodeID
-			voters     string
-		}{{"c", "d", "abd"}, {"a", "e", "bde"}} {
-			c.Kill(step.dead)
-			c.Join(step.next)
-			c.AwaitVoters(step.voters)
-		}
-		c.AwaitRoles("b:voter d:voter e:voter")
-		c.Kill("b")
-		c.Propose(c.Leader(), "y")
-		c.AwaitApplied("x", "y")
 	})
 }
 

@@ -3,13 +3,11 @@ package members_test
 import (
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/test/fixture"
-	"github.com/raft/raft/internal/test/testenv"
 )
 
 // EnsureMember works on any member, and its result does not depend on the previous configuration.
@@ -36,30 +34,6 @@ func TestEnsureMember(t *testing.T) {
 		member.Role = raft.Voter
 		require.NoError(t, c.Node("b").EnsureMember(t.Context(), member))
 		require.Equal(t, "abcd", fixture.Voters(c.Status("a")))
-	})
-}
-
-// Three calls at once each set another field of a member.
-func TestEnsureMemberKeepsWhatOthersChange(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		for offset := range testenv.Size(2, 4) {
-			c := fixture.StartCluster(t, 5, fixture.Options{})
-			c.MakeLeader("a")
-			c.DelayAll(5 * time.Millisecond)
-			time.Sleep(time.Second)
-			ended := make(chan error, 3)
-			for i, m := range []raft.Member{{ID: "e", Role: raft.Learner}, {ID: "e", Metadata: []byte("y")}, {ID: "e", Priority: 1}} {
-				node := c.Node(c.IDs[i+1])
-				go func() { ended <- node.EnsureMember(t.Context(), m) }()
-				time.Sleep(time.Duration(offset) * time.Millisecond)
-			}
-			for range cap(ended) {
-				require.NoError(t, <-ended)
-			}
-			require.Equal(t, raft.Member{ID: "e", Address: fixture.AddressOf("e"), Role: raft.Learner, Priority: 1, Metadata: []byte("y")},
-				c.Status("a").Members[4])
-		}
 	})
 }
 

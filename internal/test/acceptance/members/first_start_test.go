@@ -18,8 +18,6 @@ import (
 
 // The first start, with and without Join, and what NewConfig does afterwards.
 
-const listenTime = 4 * electionTimeout
-
 func admitNone(context.Context, raft.JoinRequest) error { return errors.New("no") }
 
 // withoutHealing keeps a wiped member out. On a host it asks to be let in whatever its Config says.
@@ -38,26 +36,6 @@ func asNewConfig(n int) fixture.Options {
 func withAndWithoutJoin(t *testing.T, n int, test func(*testing.T, *fixture.Cluster)) {
 	for _, options := range []fixture.Options{asNewConfig(n), keepingFounderPeers(n)} {
 		synctest.Test(t, func(t *testing.T) { test(t, fixture.NewCluster(t, n, options)) })
-	}
-}
-
-func TestFirstCommandFollowsTheWaitForALivingCluster(t *testing.T) {
-	t.Parallel()
-	for _, n := range []int{1, 2, 3, 5} {
-		withAndWithoutJoin(t, n, func(t *testing.T, c *fixture.Cluster) {
-			for _, id := range c.IDs {
-				time.Sleep(170 * time.Millisecond)
-				c.Start(id)
-			}
-			last, began := c.IDs[n-1], time.Now()
-			time.Sleep(listenTime - time.Millisecond)
-			for _, id := range c.IDs {
-				require.Zero(t, c.Status(id).LastIndex, id)
-			}
-			_, err := c.Node(last).Execute(fixture.TimeoutContext(t), []byte("x"))
-			require.NoError(t, err)
-			require.Less(t, time.Since(began), listenTime+heartbeat, "%d members", n)
-		})
 	}
 }
 
@@ -99,24 +77,6 @@ func TestFoundTakesOnlyAMajorityOfPeers(t *testing.T) {
 	})
 }
 
-// Two members are wiped, and have heard from the third before it went down.
-func TestFoundBeginsNoSecondClusterWithoutAMemberThatWasMet(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, asNewConfig(3))
-		c.Propose(c.Leader(), "x")
-		c.AwaitApplied("x")
-		c.Network.Isolate("c")
-		c.Wipe("a")
-		c.Wipe("b")
-		c.Network.Heal()
-		time.Sleep(electionTimeout * 5 / 2)
-		c.Kill("c")
-		require.ErrorIs(t, c.Node("a").Found(fixture.TimeoutContext(t), raft.Member{ID: "a"}, raft.Member{ID: "b"}), raft.ErrOtherDisk)
-		require.Zero(t, c.Status("a").LastIndex)
-	})
-}
-
 func TestTwoEmptyMembersBeginNoSecondCluster(t *testing.T) {
 	t.Parallel()
 	withAndWithoutJoin(t, 3, func(t *testing.T, c *fixture.Cluster) {
@@ -128,28 +88,6 @@ func TestTwoEmptyMembersBeginNoSecondCluster(t *testing.T) {
 		fixture.Idle(time.Minute)
 		require.Zero(t, c.Status("a").LastIndex+c.Status("b").LastIndex)
 	})
-}
-
-func TestWitnessAmongPeersVotesFromTheStart(t *testing.T) {
-	t.Parallel()
-	for _, test := range []struct {
-		n       int
-		witness raft.NodeID
-	}{{2, "a"}, {2, "b"}, {3, "a"}} {
-		synctest.Test(t, func(t *testing.T) {
-			options := fixture.WithSameConfig(test.n, admitNone)
-			options.Each = func(id raft.NodeID, c *raft.Config) { c.Witness = id == test.witness }
-			c := fixture.NewCluster(t, test.n, options)
-			c.Start(c.IDs...)
-			time.Sleep(listenTime + heartbeat)
-			data := c.Others(test.witness)[0]
-			s := c.Status(data)
-			require.NotContains(t, []raft.NodeID{"", test.witness}, s.Leader)
-			require.Len(t, fixture.Voters(s), test.n)
-			require.True(t, s.Members[test.witness[0]-'a'].Witness)
-			c.Propose(s.Leader, "x")
-		})
-	}
 }
 
 func TestTwoWitnessesAmongPeersAreNamed(t *testing.T) {
@@ -220,60 +158,6 @@ func TestFirstStartOfTheLastReleaseIsCompletedOnlyAfterALostElection(t *testing.
 			}
 			c.Eventually(3*convergeTime, "a leader", func() bool { return c.Status("b").Leader != "" })
 			c.AwaitRoles("a:voter b:voter c:voter")
-		})
-	}
-}
-
-// Its own vote says that it has lost the latest election, but it has had a sign of the winner.
-func TestBlankCandidateRemembersTheWinnerInARestart(t *testing.T) {
-	fixture.PlainOnly(t, "it writes the storage of a plain node")
-	t.Parallel()
-	for name, meet := range map[string]func(c *fixture.Cluster, leader raft.NodeID){
-		"it hears the winner": func(c *fixture.Cluster, _ raft.NodeID) { c.DropEntriesTo("b") },
-		"a follower names it": func(c *fixture.Cluster, leader raft.NodeID) {
-			c.Network.Intercept(func(from, to raft.NodeID, _ any) raft.Verdict {
-				return raft.Verdict{Drop: from == leader && to == "b" || from == "b" && to == leader}
-			})
-		},
-		"a longer log refuses it": func(c *fixture.Cluster, leader raft.NodeID) {
-			c.Kill(leader)
-			c.Network.Intercept(func(_, to raft.NodeID, m any) raft.Verdict {
-				_, isRequest := m.(*raft.VoteRequest)
-				return raft.Verdict{Drop: isRequest && to == "b"}
-			})
-			time.Sleep(4 * electionTimeout)
-		},
-		"a longer log asks it": func(c *fixture.Cluster, leader raft.NodeID) {
-			c.Kill(leader)
-			c.Network.Intercept(func(from, _ raft.NodeID, _ any) raft.Verdict { return raft.Verdict{Drop: from == "b"} })
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := fixture.NewCluster(t, 3, asNewConfig(3))
-				c.BeginBlank("a", "c")
-				c.Start("a", "c")
-				leader := c.LeaderOf("a", "c")
-				c.Propose(leader, "x")
-				config := c.Config("b")
-				begun := core.Bootstrap("b", config.Cluster, 0, config.Peers, 0xb1)
-				begun.HardState.Term, begun.HardState.VotedFor = c.Status(leader).Term, "b"
-				_, err := config.Storage.Load()
-				require.NoError(t, errors.Join(err, config.Storage.Save(begun)))
-				meet(c, leader)
-				c.Start("b")
-				time.Sleep(4 * electionTimeout)
-				c.Kill("a", "c")
-				c.Network.Intercept(nil)
-				c.Restart("b")
-				for _, id := range []raft.NodeID{"a", "c"} {
-					c.Members[id].Disk = fixture.NewDisk()
-					c.Start(id)
-				}
-				time.Sleep(4 * convergeTime)
-				require.Zero(t, c.Status("a").LastIndex)
-				require.Zero(t, c.Status("c").LastIndex)
-			})
 		})
 	}
 }

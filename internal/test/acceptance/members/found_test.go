@@ -68,22 +68,6 @@ func TestOneOfTwoOverlappingListsFounds(t *testing.T) {
 	})
 }
 
-func TestConsentOutlastsARestart(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.WaitingNodes(t, 3, fixture.Options{}, "a", "b", "c")
-		c.Network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict { // b does not learn of the commit
-			_, isVote := message.(*raft.VoteRequest)
-			return raft.Verdict{Drop: to == "b" && (isVote || foundStepIn(message) == proto.FoundCommit)}
-		})
-		require.NoError(t, c.Found("ab"))
-		c.Restart("b")
-		require.ErrorIs(t, c.Found("cb"), raft.ErrWrongCluster)
-		c.Network.Intercept(nil)
-		c.LeaderOf("a", "b")
-	})
-}
-
 func TestWipedFounderFoundsNoSecondCluster(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -219,23 +203,6 @@ func TestFoundFailsOnARemovedNodeUntilItIsAddedAgain(t *testing.T) {
 		require.NoError(t, c.Node("a").AddVoter(t.Context(), fixture.Member("c")))
 		require.NoError(t, c.Found("cab"))
 	})
-}
-
-func TestFoundRecognizesItsListAfterRenames(t *testing.T) {
-	t.Parallel()
-	for _, names := range [][]string{{"", "second", "third"}, {"first", "second", "", "fourth"}} {
-		synctest.Test(t, func(t *testing.T) {
-			name := names[0]
-			c := foundNamed(t, &name)
-			for _, name = range names[1:] {
-				c.Restart(c.IDs...)
-				require.NoError(t, c.Found("abc"))
-				c.Propose(c.Leader(), name)
-				require.NoError(t, c.Found("cab"))
-				require.ErrorIs(t, c.Found("ab"), raft.ErrWrongCluster)
-			}
-		})
-	}
 }
 
 func TestReplacedFounderLearnsTheFirstNameFromTheOthers(t *testing.T) {

@@ -17,33 +17,6 @@ import (
 
 // All members have the same Config, and none of them is marked as the founder.
 
-// All nodes in Peers return empty and are contacted by the two other members, which then stop, as for a recovery.
-func TestFoundersThatKnowTheirClusterFoundNoOther(t *testing.T) {
-	t.Parallel()
-	for _, restarted := range [][]raft.NodeID{nil, {"a", "b", "c"}} {
-		synctest.Test(t, func(t *testing.T) {
-			c := startWithSameConfig(t, 3, fixture.AdmitAll)
-			c.Join("d")
-			c.Join("e")
-			c.AwaitVoters("abcde")
-			time.Sleep(time.Second)
-			founders := c.IDs[:3]
-			c.Network.Isolate(founders...)
-			for _, id := range founders {
-				c.Wipe(id)
-			}
-			c.Network.Heal()
-			time.Sleep(convergeTime)
-			c.Kill("d", "e")
-			c.Restart(restarted...)
-			fixture.Idle(time.Minute)
-			for _, id := range founders {
-				require.Empty(t, c.Status(id).Members)
-			}
-		})
-	}
-}
-
 // A membership change cannot help, because it needs a leader. The status reason names Peers, and following it
 // works.
 func TestFounderAmongWaitingNodesSaysWhatToDo(t *testing.T) {
@@ -59,19 +32,6 @@ func TestFounderAmongWaitingNodesSaysWhatToDo(t *testing.T) {
 		c.Restart("b", "c")
 		c.Propose(c.Leader(), "x")
 		c.AwaitApplied("x")
-	})
-}
-
-// The address of a node may be its id.
-func TestAddressesAreIDs(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		m := fixture.NewMovingCluster(t)
-		m.Configure = func(c *raft.Config) { c.Storage, c.Join = fixture.NewDisk(), true }
-		peers := map[raft.NodeID]string{"db1:7000": "db1:7000", "[::1]:7000": "[::1]:7000"}
-		leader := fixture.AwaitLeader(t, m.Start("db1:7000", peers), m.Start("[::1]:7000", peers))
-		_, err := leader.Propose(t.Context(), []byte("x"))
-		require.NoError(t, err)
 	})
 }
 

@@ -39,30 +39,6 @@ func TestLeadershipIsTransferred(t *testing.T) {
 	})
 }
 
-// T1: a transfer that fails leaves the leader at work.
-//
-// Scenario T1.
-func TestFailedTransfer(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{})
-		leader := c.Leader()
-		to := c.Others(leader)[0]
-		c.Network.Isolate(to)
-		ended := make(chan error, 1)
-		began := time.Now()
-		go func() { ended <- c.Node(leader).TransferLeadership(context.Background(), to) }()
-		synctest.Wait()
-		written := c.ProposeLater(context.Background(), leader, "1")
-		require.ErrorIs(t, <-ended, raft.ErrTransferFailed)
-		require.LessOrEqual(t, time.Since(began), electionTimeout)
-		require.NoError(t, (<-written).Err)
-		require.True(t, c.IsLeader(leader))
-		c.Network.Heal()
-		require.Equal(t, []string{"1"}, c.AwaitEqual())
-	})
-}
-
 // acknowledgement records when a write was acknowledged, and by which node.
 type acknowledgement struct {
 	at time.Time

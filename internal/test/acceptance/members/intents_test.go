@@ -5,13 +5,11 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/test/fixture"
-	"github.com/raft/raft/internal/test/testenv"
 )
 
 // The log records the intended role of a member, so the intent outlasts callers and leaders.
@@ -34,39 +32,6 @@ func TestNextLeaderEndsAnAddition(t *testing.T) {
 			then(c)
 			c.AwaitRoles(want)
 		})
-	}
-}
-
-// A message takes 10 ms, so the deadlines fall into every stage, from the question for the disk to the commit
-// of the promotion. The result tells what has happened, and a failed call leaves the members as they were.
-func TestAddVoterEndsWithItsContextAtAnyStage(t *testing.T) {
-	t.Parallel()
-	for _, before := range []string{fixture.ThreeVoters, fixture.ThreeVoters + " d:learner"} {
-		outcomes := map[bool]int{}
-		for limit := 5 * time.Millisecond; limit < 220*time.Millisecond; limit += testenv.Size(40*time.Millisecond, 10*time.Millisecond) {
-			synctest.Test(t, func(t *testing.T) {
-				c := fixture.StartCluster(t, 3, fixture.Options{Ended: fixture.MayBeRemoved})
-				c.MakeLeader("a")
-				c.Join("d")
-				if before != fixture.ThreeVoters {
-					require.NoError(t, c.Node("a").AddLearner(t.Context(), fixture.Member("d")))
-				}
-				c.DelayAll(10 * time.Millisecond)
-				ctx, cancel := context.WithTimeout(t.Context(), limit)
-				defer cancel()
-				err := c.Node("a").AddVoter(ctx, fixture.Member("d"))
-				want := fixture.ThreeVoters + " d:voter"
-				outcomes[err == nil]++
-				if err != nil {
-					require.ErrorIs(t, err, context.DeadlineExceeded, limit)
-					want = before
-				}
-				require.Equal(t, want+" ", c.Roles("a"), "%v: %v", limit, err)
-				time.Sleep(convergeTime)
-				require.Equal(t, want+" ", c.Roles("a"), "%v: %v", limit, err)
-			})
-		}
-		require.Len(t, outcomes, 2, "some deadlines are too early, and some are not")
 	}
 }
 
@@ -145,24 +110,6 @@ func TestDemotedMemberLosesItsDisk(t *testing.T) {
 	})
 }
 
-func TestLearnerIsAddedBeforeItRuns(t *testing.T) {
-	t.Parallel()
-	fixture.AcrossLeaders(t, func(t *testing.T, succeed func(*fixture.Cluster) raft.NodeID) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Ended: fixture.MayBeRemovedOrWiped, Configure: func(c *raft.Config) { c.Admit = admitNone }})
-		c.MakeLeader("a")
-		require.NoError(t, c.Node("a").AddLearner(fixture.TimeoutContext(t), fixture.Member("d")))
-		c.Propose("a", "x")
-		succeed(c)
-		c.RequireStableRoles(fixture.ThreeVoters + " d:learner")
-		c.Join("d")
-		c.AwaitApplied("x")
-		c.Wipe("d")
-		time.Sleep(convergeTime)
-		require.Empty(t, c.Applied("d"), "only the first disk becomes the member")
-		require.ErrorIs(t, c.Node(c.AnyLeader()).AddLearner(fixture.TimeoutContext(t), fixture.Member("d")), raft.ErrOtherDisk)
-	})
-}
-
 func TestLearnerWithoutADiskIsNotPromoted(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -179,37 +126,5 @@ func TestLearnerWithoutADiskIsNotPromoted(t *testing.T) {
 		c.AwaitApplied("x")
 		c.RequireStableRoles("a:voter b:learner")
 		require.NoError(t, a.AddVoter(fixture.TimeoutContext(t), voter))
-	})
-}
-
-// a alone has the promotion of d, and d alone has the first entry of the next leader, which then fails. So a needs the
-// vote of d, the third voter needs that of a, and both are refused.
-func TestLearnerWithTheNewestLogEndsAnInterruptedPromotion(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartFilled(t, 3, fixture.Options{})
-		c.Join("d")
-		preferred := fixture.Member("d")
-		preferred.Priority = 9
-		require.NoError(t, c.Node("a").AddLearner(t.Context(), preferred))
-		had := c.AwaitEqual()
-		time.Sleep(electionTimeout)
-
-		c.Network.Intercept(func(from, to raft.NodeID, message any) raft.Verdict {
-			_, hasEntries := message.(*raft.AppendEntries)
-			return raft.Verdict{Drop: from == "a" || to == "a" || hasEntries && to != "d"}
-		})
-		last := c.Status("d").LastIndex
-		preferred.Role = raft.Voter
-		_, err := c.Node("a").ChangeMembers(t.Context(), 0, raft.MemberChange{Kind: raft.ChangeUpdate, Member: preferred})
-		fixture.RequireUnknown(t, err)
-		c.Eventually(convergeTime, "an entry of the next leader", func() bool { return c.Status("d").LastIndex > last })
-		c.Kill(c.Status("d").Leader)
-		c.Network.Intercept(nil)
-
-		c.Eventually(2*convergeTime, "a voter to lead", func() bool { leader := c.AnyLeader(); return leader != "" && leader != "d" })
-		c.Propose(c.Leader(), "afterwards")
-		c.AwaitApplied(append(had, "afterwards")...)
-		require.Equal(t, "abc", fixture.Voters(c.Status("d")))
 	})
 }

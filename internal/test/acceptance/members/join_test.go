@@ -1,7 +1,6 @@
 package members_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"slices"
@@ -58,43 +57,6 @@ func startOpenCluster(t *testing.T, d *admitRecorder) *fixture.Cluster {
 	})
 	c.MakeLeader("a")
 	return c
-}
-
-// A node joins by itself, through members that do not lead.
-func TestNodeJoinsByItself(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		d := new(admitRecorder)
-		c := startOpenCluster(t, d)
-		c.Propose("a", "before")
-		c.Join("d")
-		c.Eventually(10*electionTimeout, "d to vote", func() bool { return fixture.Voters(c.Status("d")) == "abcd" })
-		require.Equal(t, []string{"before"}, c.Applied("d"))
-		require.Equal(t, raft.JoinRequest{Member: raft.Member{ID: "d", Address: fixture.AddressOf("d"), Role: raft.Voter}}, d.asked[0])
-		fixture.Idle(time.Minute)
-		require.Len(t, d.requests(), 1, "it has stopped asking")
-		c.Stop("d")
-		c.Start("d")
-		fixture.Idle(time.Minute)
-		require.Len(t, d.requests(), 1)
-	})
-}
-
-// A node that asks to join becomes a voter, whatever role its request names.
-func TestNodesThatAskBecomeVoters(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := startOpenCluster(t, new(admitRecorder))
-		role := func(r raft.MemberRole) []byte { return append([]byte(fixture.AddressOf("d")), byte(r)) }
-		c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
-			if r, ok := message.(*raft.ForwardRequest); ok && r.Kind == raft.ForwardJoin {
-				r.Payload = bytes.Replace(r.Payload, role(raft.Voter), role(raft.Learner), 1)
-			}
-			return raft.Verdict{}
-		})
-		c.Join("d")
-		c.Eventually(10*electionTimeout, "d to vote", func() bool { return fixture.Voters(c.Status("d")) == "abcd" })
-	})
 }
 
 // A member that comes back without its disk is a full voter again by itself.

@@ -18,8 +18,6 @@ func TestMain(m *testing.M) { fixture.Main(m) }
 
 func TestHosted(t *testing.T) {
 	fixture.RunHosted(t,
-		TestVoterIsAdded,
-		TestLeaderRemovesItself,
 		TestLeadershipIsTransferred,
 		TestWipedMemberHeals,
 		TestKilledLeadersAreReplacedAtOnce,

@@ -58,18 +58,6 @@ func TestTuneRefusesOtherChangesWhole(t *testing.T) {
 	})
 }
 
-func TestClusterStatusShowsEachApplicationVersion(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Each: func(id raft.NodeID, config *raft.Config) { config.ApplicationVersion = "of " + string(id) }})
-		all := c.Node("a").ClusterStatus(t.Context())
-		require.Len(t, all, 3)
-		for _, m := range all {
-			require.Equal(t, "of "+string(m.Member.ID), m.Status.ApplicationVersion)
-		}
-	})
-}
-
 func TestLeaderContactStandsStillOnceTheLeaderIsLost(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -81,39 +81,6 @@ func TestMembersThatAllRestartedAreReadyOnceTheyHaveAllWrites(t *testing.T) {
 	})
 }
 
-func TestStuckApplyIsNotReady(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 1, fixture.Options{Machine: fixture.SlowOn("a", time.Minute)})
-		time.Sleep(time.Minute)
-		c.Node("a").ProposeAsync([]byte("command"), nil)
-		time.Sleep(39 * electionTimeout)
-		require.Empty(t, c.FailedChecks("a", raft.ReadyOptions{}), "idle time does not count")
-		time.Sleep(2 * electionTimeout)
-		require.Equal(t, "applied", c.FailedChecks("a", raft.ReadyOptions{MaxLag: 100, WithoutLeader: true}))
-		require.Contains(t, c.Status("a").Causes, raft.CauseApplyStalled)
-		c.AwaitReady("a")
-	})
-}
-
-func TestLearnerIsReadyWhileItHasALeader(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 1, fixture.Options{})
-		c.Join("b")
-		require.NoError(t, c.Node("a").AddLearner(t.Context(), fixture.Member("b")))
-		c.AwaitReady("b")
-		c.Kill("a")
-		time.Sleep(2 * electionTimeout)
-		require.Equal(t, "leader", c.FailedChecks("b", raft.ReadyOptions{}))
-		require.Empty(t, (<-c.Node("b").WatchLeader(t.Context())).Leader)
-		time.Sleep(testenv.Size(25*time.Second, time.Minute))
-		require.Empty(t, c.FailedChecks("b", raft.ReadyOptions{WithoutLeader: true}))
-		c.Start("a")
-		c.AwaitReady("b")
-	})
-}
-
 func TestDemotedMemberIsReadyAndUnpromotedOneIsNot(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

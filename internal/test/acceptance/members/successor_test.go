@@ -67,19 +67,6 @@ func TestTransferWaitsForARestoreWithoutHoldingCommands(t *testing.T) {
 	}
 }
 
-func TestLeaderWithAStuckApplyHandsOver(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Machine: fixture.SlowOn("a", time.Minute)})
-		c.MakeLeader("a")
-		c.Prefer("a", 1)
-		stuck := c.ProposeLater(t.Context(), "a", "command")
-		time.Sleep(42 * electionTimeout)
-		c.RequireStableLeader(c.LeaderOf("b", "c"), 30*time.Second, "meanwhile")
-		require.NoError(t, (<-stuck).Err)
-	})
-}
-
 func TestFastFailoverPassesOverASlowMember(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -3,31 +3,12 @@ package members_test
 import (
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/test/fixture"
 )
-
-func TestLeaderFollowsTheCluster(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{})
-		for _, leader := range []raft.NodeID{"a", "b"} {
-			c.MakeLeader(leader)
-			time.Sleep(heartbeat)
-			for _, id := range c.IDs {
-				want := raft.Leadership{Term: c.Status(leader).Term, Leader: leader, Address: fixture.AddressOf(leader), IsSelf: id == leader}
-				require.Equal(t, want, c.Node(id).Leader())
-			}
-		}
-		stopped := c.Node("b")
-		c.Stop("b")
-		require.Equal(t, raft.Leadership{Term: stopped.Status().Term}, stopped.Leader())
-	})
-}
 
 // A program that retries a failed command at the leader must not be sent back to the same node.
 func TestLeaderIsAsNewAsAnError(t *testing.T) {

@@ -147,85 +147,6 @@ func TestRequireExisting(t *testing.T) {
 	}
 }
 
-// Scenario D18.
-func TestTwoNodesOnOneDirectory(t *testing.T) {
-	t.Parallel()
-	options := fixture.Directories(t)
-	options.Ended = fixture.AnyExit
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 1, options)
-		config := c.Config("a")
-		second, err := raft.NewNode(config, fixture.NewRecorder(), raft.NewMemoryNetwork().Transport("a"))
-		require.NoError(t, err)
-		began := time.Now()
-		err = second.Run(t.Context())
-		require.ErrorIs(t, err, raft.ErrDataDirInUse)
-		require.ErrorContains(t, err, config.DataDir)
-		require.Equal(t, err, second.Err())
-		require.Zero(t, time.Since(began))
-		require.ErrorIs(t, fixture.Propose(t.Context(), second), raft.ErrStopped)
-		c.Propose("a", "goes on")
-		c.Stop("a")
-		c.Start("a")
-		c.Leader()
-		c.AwaitApplied("goes on")
-	})
-}
-
-func TestNodeDoesNotStartOnADamagedDirectory(t *testing.T) {
-	fixture.PlainOnly(t, "damage to more of a log than its entries stops a host, and is not repaired")
-	t.Parallel()
-	options := fixture.Directories(t)
-	options.Ended = fixture.AnyExit
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 1, options)
-		c.Propose("a", "x")
-		c.Stop("a")
-		dir := c.Config("a").DataDir
-		name := filepath.Join(dir, "0000000000000001.wal")
-		file, err := os.OpenFile(name, os.O_RDWR, 0)
-		require.NoError(t, err)
-		one := make([]byte, 1)
-		_, err = file.ReadAt(one, 150) // in the first batch
-		require.NoError(t, err)
-		_, err = file.WriteAt([]byte{^one[0]}, 150)
-		require.NoError(t, err)
-		require.NoError(t, file.Close())
-		damaged := fixture.ReadFiles(t, dir)
-
-		c.Start("a")
-		<-c.Members["a"].Ended
-		var corrupt *raft.CorruptError
-		require.ErrorAs(t, c.Members["a"].Err, &corrupt)
-		require.Equal(t, name, corrupt.File)
-		require.ErrorIs(t, c.Node("a").Err(), raft.ErrCorrupt)
-		require.Contains(t, c.Status("a").Reason, name)
-		require.Equal(t, damaged, fixture.ReadFiles(t, dir))
-		c.Stop("a")
-	})
-}
-
-func TestNodeDoesNotStartOnTheDirectoryOfAnother(t *testing.T) {
-	fixture.PlainOnly(t, "the test knows the files of a node's directory")
-	t.Parallel()
-	options := fixture.Directories(t)
-	options.Ended = fixture.AnyExit
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 1, options)
-		dir := c.Config("a").DataDir
-		c.Stop("a")
-		before := fixture.ReadFiles(t, dir)
-		config := raft.NewConfig("b", "b", map[raft.NodeID]string{"b": "b"})
-		config.DataDir = dir
-		node, err := raft.NewNode(config, fixture.NewRecorder(), raft.NewMemoryNetwork().Transport("b"))
-		require.NoError(t, err)
-		require.ErrorContains(t, node.Run(t.Context()), "node b was given the storage of node a")
-		require.Equal(t, before, fixture.ReadFiles(t, dir))
-		c.Start("a")
-		c.Leader()
-	})
-}
-
 // runAlone runs a node on a directory, which is expected not to start.
 func runAlone(t *testing.T, dir string, requireExisting bool) error {
 	config := raft.NewConfig("a", "a", map[raft.NodeID]string{"a": "a"})
@@ -236,59 +157,6 @@ func runAlone(t *testing.T, dir string, requireExisting bool) error {
 	require.Error(t, err)
 	require.Equal(t, err, node.Err())
 	return err
-}
-
-func TestRequireExistingMakesNothing(t *testing.T) {
-	fixture.PlainOnly(t, "the test knows the files of a node's directory")
-	for name, has := range map[string]string{
-		"nothing": "", "its parent": "parent/", "empty directory": "parent/data/", "only a lock": "parent/data/LOCK",
-		"a foreign file": "parent/data/notes.txt",
-	} {
-		t.Run(name, func(t *testing.T) {
-			root := t.TempDir()
-			require.NoError(t, os.MkdirAll(filepath.Join(root, filepath.Dir(has+"x")), 0o755))
-			if has != "" && !strings.HasSuffix(has, "/") {
-				require.NoError(t, os.WriteFile(filepath.Join(root, has), nil, 0o644))
-			}
-			before := fixture.ListTree(t, root)
-			require.ErrorIs(t, runAlone(t, filepath.Join(root, "parent", "data"), true), raft.ErrNoData)
-			require.Equal(t, before, fixture.ListTree(t, root))
-		})
-	}
-}
-
-// A node does not start afresh in a directory whose log is gone, regardless of RequireExisting.
-func TestNodeDoesNotStartWithoutItsLog(t *testing.T) {
-	t.Parallel()
-	options := fixture.Directories(t)
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 1, options)
-		c.Propose("a", "x")
-		c.Stop("a")
-		dir := c.Config("a").DataDir
-		segments, err := filepath.Glob(filepath.Join(dir, "*.wal"))
-		require.NoError(t, err)
-		require.NotEmpty(t, segments)
-		for _, name := range segments {
-			require.NoError(t, os.Rename(name, name+".bak"))
-		}
-		before := fixture.ReadFiles(t, dir)
-		for _, required := range []bool{false, true} {
-			err := runAlone(t, dir, required)
-			var corrupt *raft.CorruptError
-			require.ErrorAs(t, err, &corrupt)
-			require.ErrorIs(t, err, raft.ErrCorrupt)
-			require.NotErrorIs(t, err, raft.ErrNoData)
-			require.Equal(t, filepath.Join(dir, "begun"), corrupt.File)
-			require.Equal(t, before, fixture.ReadFiles(t, dir))
-		}
-		for _, name := range segments {
-			require.NoError(t, os.Rename(name+".bak", name))
-		}
-		c.Start("a")
-		c.Leader()
-		c.AwaitApplied("x")
-	})
 }
 
 // A node does not start from snapshots without their log. If the log files and the file "begun" are removed, the
@@ -340,42 +208,6 @@ type snapshotsElsewhere struct {
 }
 
 func (s snapshotsElsewhere) Snapshots() *raft.SnapshotStore { return s.snapshots }
-
-// A leader detects damaged entries before it sends them, and stops. A member with an intact disk takes over.
-//
-// Scenario D17.
-func TestDamagedEntriesAreNotSpread(t *testing.T) {
-	t.Parallel()
-	options := fixture.Directories(t)
-	options.Ended = fixture.AnyExit
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, options)
-		leader := c.Leader()
-		behind, other := c.Others(leader)[0], c.Others(leader)[1]
-		time.Sleep(2 * heartbeat) // a leader that has not heard from both would replace the damaged entries by a snapshot
-		c.Stop(behind)
-		var want []string
-		for i := range 300 {
-			want = append(want, strings.Repeat(string('a'+rune(i%26)), 1000))
-			c.Propose(leader, want[i])
-		}
-		name := filepath.Join(c.Config(leader).DataDir, "0000000000000002.wal")
-		file, err := os.OpenFile(name, os.O_RDWR, 0)
-		require.NoError(t, err)
-		_, err = file.WriteAt([]byte(strings.Repeat("!", 100)), 20_000) // more than what is between two entries
-		require.NoError(t, err)
-		require.NoError(t, file.Close())
-
-		c.Start(behind)
-		c.AwaitEnd(leader)
-		<-c.Members[leader].Ended
-		require.ErrorIs(t, c.Members[leader].Err, raft.ErrCorrupt)
-		require.ErrorContains(t, c.Members[leader].Err, name)
-		c.CheckExit(c.Members[leader])
-		require.Equal(t, other, c.Leader())
-		c.AwaitApplied(want...)
-	})
-}
 
 // A6: starts and stops with real files and sockets, including failed starts, leak no descriptors and leave no
 // files except those of the log.

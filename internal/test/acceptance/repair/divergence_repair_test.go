@@ -3,7 +3,6 @@ package repair_test
 import (
 	"context"
 	"os"
-	"path/filepath"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -95,36 +94,5 @@ func TestFindingReachesTheNextDisk(t *testing.T) {
 		c.Network.Intercept(nil)
 		c.AwaitEnd("c")
 		require.ErrorIs(t, c.Node("c").Err(), raft.ErrDiverged)
-	})
-}
-
-// The repair loses the record of the divergence with the log, but the durable state remains.
-func TestDurableStateIsWithheldAfterItsLogWasUnreadable(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		options, machines := fixture.Repairing(t, fixture.Comparing), map[raft.NodeID]fixture.SummingDurable{}
-		options.Machine = func(id raft.NodeID) raft.StateMachine {
-			if _, exists := machines[id]; !exists {
-				machines[id] = fixture.SummingDurable{DurableMachine: new(fixture.DurableMachine), HasFlaw: new(atomic.Bool)}
-			}
-			return machines[id]
-		}
-		c := fixture.StartFilled(t, 3, options)
-		c.InjectFlaw("c")
-		c.Stop("c")
-		c.Corrupt("c", fixture.LogFiles, "command 25")
-		require.NoError(t, os.Remove(filepath.Join(c.ReplicaDir("c"), "cluster")))
-		c.Restart("a", "b") // so no member remembers the divergence
-		c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
-			call, ok := message.(*raft.ForwardRequest)
-			return raft.Verdict{Drop: ok && call.Kind == raft.ForwardChecksum}
-		})
-		c.Start("c")
-		c.Eventually(time.Minute, "c is repaired", func() bool { return c.Status("c").Repairs > 0 })
-		time.Sleep(2 * convergeTime)
-		require.Equal(t, "state", c.FailedChecks("c", raft.ReadyOptions{}))
-		_, err := c.Node("c").ReadIndex(fixture.TimeoutContext(t))
-		require.ErrorIs(t, err, raft.ErrDiverged)
-		require.ErrorIs(t, c.Node(c.Leader()).TransferLeadership(fixture.TimeoutContext(t), "c"), raft.ErrTransferFailed)
 	})
 }

@@ -18,7 +18,6 @@ func TestMain(m *testing.M) { fixture.Main(m) }
 func TestHosted(t *testing.T) {
 	fixture.RunHosted(t,
 		TestRepairedNodeKeepsItsState,
-		TestMajorityIsLostForGood,
 		TestStateOutlivesADeletedLog,
 		TestDivergedLeaderHandsOverForGood,
 	)

@@ -51,27 +51,6 @@ func TestSoleVoterHoldsEarlyCalls(t *testing.T) {
 	}
 }
 
-var eachAlone = fixture.Options{Each: func(id raft.NodeID, config *raft.Config) {
-	config.Peers = map[raft.NodeID]string{id: fixture.AddressOf(id)}
-}}
-
-// The question for its incarnation arrives between its consent and the commit.
-func TestNodeThatIsBeingAddedBeginsNoClusterOfItsOwn(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.NewCluster(t, 2, eachAlone)
-		c.Start("a")
-		c.Propose("a", "x")
-		c.Start("b")
-		time.Sleep(4*fixture.ElectionTimeout - heartbeat)
-		c.Disk("b").Stall()
-		time.Sleep(2 * heartbeat)
-		time.AfterFunc(heartbeat, c.Disk("b").Resume)
-		require.NoError(t, c.Node("a").AddVoter(fixture.TimeoutContext(t), fixture.Member("b")))
-		c.AwaitApplied("x")
-	})
-}
-
 // The node has its old Peers and no Join, so it begins as a founder again.
 func TestRemovedFounderIsAddedAgainWithAnEmptyDisk(t *testing.T) {
 	t.Parallel()

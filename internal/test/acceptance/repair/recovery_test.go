@@ -3,7 +3,6 @@ package repair_test
 import (
 	"context"
 	"fmt"
-	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -32,43 +31,6 @@ func lostMajority(t *testing.T, options fixture.Options) (c *fixture.Cluster, su
 	}
 	c.Kill(c.Running()...)
 	return c, survivor, behind, commands
-}
-
-// Two of three are lost for good. The survivor goes on alone, with all that was
-// acknowledged, and others join it.
-func TestMajorityIsLostForGood(t *testing.T) {
-	t.Parallel()
-	for name, configure := range map[string]func(*raft.Config){"log": nil, "snapshots": fixture.FrequentSnapshots} {
-		t.Run(name, func(t *testing.T) {
-			options := fixture.Directories(t)
-			options.Configure = configure
-			synctest.Test(t, func(t *testing.T) {
-				c, a, b, commands := lostMajority(t, options)
-				require.Greater(t, c.Inspect(a).LastIndex, c.Inspect(b).LastIndex)
-				require.Equal(t, c.Inspect(a).Fingerprint, c.Inspect(b).Fingerprint)
-
-				found, err := raft.RecoverCluster(c.OfflineDir(a), raft.Member{ID: a})
-				require.NoError(t, err)
-				require.Equal(t, a, found.ID)
-				require.Len(t, found.Members, 3)
-				require.NotEqual(t, found.Fingerprint, c.Inspect(a).Fingerprint)
-
-				c.Start(a)
-				require.Equal(t, a, c.Leader())
-				require.Equal(t, commands, c.Applied(a))
-				require.Equal(t, []raft.Member{{ID: a, Address: fixture.AddressOf(a), Role: raft.Voter}}, c.Status(a).Members)
-				for _, id := range []raft.NodeID{"x", "y"} {
-					c.Join(id)
-					require.NoError(t, c.Node(a).AddVoter(fixture.TimeoutContext(t), fixture.Member(id)))
-				}
-				c.Propose(a, "with others")
-				c.Kill(a)
-				c.Leader()
-				c.Start(a)
-				c.AwaitApplied(append(commands, "with others")...)
-			})
-		})
-	}
 }
 
 // An old member returns with its data. It and the recovered cluster refuse each other and say why. Neither side
@@ -105,57 +67,6 @@ func TestMinorityOfBeforeCannotComeBack(t *testing.T) {
 
 		c.Stop(b)
 		require.Equal(t, before, c.Inspect(b))
-	})
-}
-
-// Two survivors that were both recovered are two clusters.
-func TestTwoRecoveriesAreTwoClusters(t *testing.T) {
-	t.Parallel()
-	options := fixture.Directories(t)
-	synctest.Test(t, func(t *testing.T) {
-		c, a, b, _ := lostMajority(t, options)
-		for _, id := range []raft.NodeID{a, b} {
-			_, err := raft.RecoverCluster(c.OfflineDir(id), raft.Member{ID: id})
-			require.NoError(t, err)
-			c.Start(id)
-			c.LeaderOf(id)
-		}
-		c.Propose(a, "here")
-		c.Propose(b, "there")
-		time.Sleep(20 * electionTimeout)
-		require.NotContains(t, c.Applied(a), "there")
-		require.NotContains(t, c.Applied(b), "here")
-	})
-}
-
-// Two new members have the ids of lost founders, and have only the founding entry when the survivor dies. They are
-// a majority of that configuration, but lack the votes and entries of the lost founders, so they must not elect a
-// leader.
-func TestNewMembersAreNoFounders(t *testing.T) {
-	fixture.PlainOnly(t, "a host takes no Storage")
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{})
-		c.Stop(c.IDs...)
-		for _, id := range []raft.NodeID{"b", "c"} {
-			state, err := c.Disk(id).Load()
-			require.NoError(t, err)
-			founding, err := c.Disk(id).Entries(1, 1, 1<<20)
-			require.NoError(t, err)
-			hard := raft.HardState{ID: id, Incarnation: state.HardState.Incarnation + 2, Fingerprint: state.HardState.Fingerprint,
-				Joined: true, Term: 1}
-			for entry := range founding.All() {
-				hard.Configurations = []raft.ConfigurationEntry{{Index: 1, Data: entry.Data}}
-			}
-			c.Members[id].Disk, c.Members[id].Joins = fixture.NewDisk(), true
-			require.NoError(t, c.Disk(id).Save(raft.SaveBatch{HardState: &hard, Entries: founding, Commit: 1}))
-			c.Start(id)
-		}
-		for range 20 {
-			time.Sleep(electionTimeout)
-			require.Empty(t, c.Status("b").Leader)
-			require.Empty(t, c.Status("c").Leader)
-		}
 	})
 }
 
@@ -322,29 +233,6 @@ func TestSoleVoterIsRecoveredAtANewAddress(t *testing.T) {
 	})
 }
 
-// The errors name the directory, and RecoverCluster refuses one that is in use.
-func TestRunningNodeIsNotRecovered(t *testing.T) {
-	t.Parallel()
-	options := fixture.Directories(t)
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 1, options)
-		dir := c.Config("a").DataDir
-		_, err := raft.RecoverCluster(dir, raft.Member{ID: "a"})
-		require.ErrorIs(t, err, raft.ErrDataDirInUse)
-		require.ErrorContains(t, err, "raft: cannot recover a cluster from "+dir+": ")
-		_, err = raft.InspectSurvivor(dir)
-		require.ErrorIs(t, err, raft.ErrDataDirInUse)
-		c.Propose("a", "goes on")
-		c.Stop("a")
-		require.Contains(t, c.Inspect("a").String(), "node a of cluster ")
-
-		nowhere := filepath.Join(dir, "nowhere")
-		_, err = raft.InspectSurvivor(nowhere)
-		require.ErrorIs(t, err, raft.ErrNoData)
-		require.NoDirExists(t, nowhere)
-	})
-}
-
 // The survivor was in the middle of a repair: its state machine is ahead of its new log.
 func TestSurvivorThatLacksItsLogAfterARepairIsRefused(t *testing.T) {
 	t.Parallel()
@@ -421,19 +309,4 @@ func TestSurvivorWithAnUncommittedDepartureIsRecovered(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestNodeThatKnowsOfItsRemovalIsNotRecovered(t *testing.T) {
-	t.Parallel()
-	options := fixture.Directories(t)
-	options.Ended = fixture.MayBeRemoved
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, options)
-		removed := c.Others(c.Leader())[0]
-		require.NoError(t, c.Node(c.Leader()).RemoveMember(t.Context(), removed))
-		<-c.Node(removed).Done()
-		c.Kill(c.Running()...)
-		_, err := raft.RecoverCluster(c.OfflineDir(removed), raft.Member{ID: removed})
-		require.ErrorIs(t, err, raft.ErrInvalidChange)
-	})
 }

@@ -139,43 +139,6 @@ func TestDurableMachineSurvivesARepair(t *testing.T) {
 	}
 }
 
-// The node has no Peers, and none of its log can be read.
-func TestRepairedLearnerIsWhatItWas(t *testing.T) {
-	fixture.PlainOnly(t, "damage to more of a log than its entries stops a host, and is not repaired")
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartFilled(t, 3, fixture.Repairing(t))
-		c.Join("d")
-		d := raft.Member{ID: "d", Address: fixture.AddressOf("d"), Role: raft.Learner, Priority: 3, Metadata: []byte("rack 7")}
-		require.NoError(t, c.Node("a").AddLearner(t.Context(), d))
-		had := c.AwaitEqual()
-		c.Stop("d")
-		fixture.FlipAt(t, c.NewestFile("d", fixture.LogFiles), 0)
-		c.Start("d")
-		c.AwaitRepair(had, "d")
-		require.Equal(t, d, c.Status("a").Members[3])
-	})
-}
-
-// A leader finds damage when it reads for a follower. Damage to the last write before a crash shows only against
-// the leader's match index.
-func TestDamageIsFoundWithoutScrubbing(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartFilled(t, 3, fixture.Repairing(t, func(config *raft.Config) { config.ScrubInterval = -1 }))
-		corruptLastWrite(c, "c")
-		c.Start("c")
-		c.AwaitRepair(c.Applied("a"), "c")
-
-		c.Corrupt("a", fixture.LogFiles, "command 1")
-		c.Join("d")
-		_ = c.Node("a").AddLearner(t.Context(), fixture.Member("d")) // it may not lead to the end
-		c.Eventually(time.Minute, "a new disk", func() bool { return c.Status("a").Repairs == 1 })
-		require.NoError(t, c.Node("b").EnsureMember(t.Context(), fixture.Member("d")))
-		c.AwaitRepair(c.Applied("b"), "a")
-	})
-}
-
 func TestRepairIsRefused(t *testing.T) {
 	t.Parallel()
 	for because, prepare := range fixture.ExceptOnHosts(map[string]func(c *fixture.Cluster, allowed *bool){

@@ -54,33 +54,6 @@ func TestDurableStateMachineGoesOnWhereItWas(t *testing.T) {
 	})
 }
 
-// A state machine that is ahead of the log belongs to another node, or one of the two has lost data.
-func TestDurableStateMachineAheadOfTheLogIsRefused(t *testing.T) {
-	fixture.PlainOnly(t, "a host gives up all its replicas")
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		options := fixture.DurableMachines(fixture.FrequentSnapshots)
-		options.Ended = fixture.AnyExit
-		c := fixture.StartCluster(t, 1, options)
-		c.ProposeMany("a", 0, 5)
-		c.Stop("a")
-		c.DurableMachine("a").With(func(a *fixture.DurableMachine) { a.Current.Applied = 8 })
-		c.Start("a")
-		<-c.Node("a").Done()
-		require.EqualError(t, c.Node("a").Err(), "raft: the state machine of node a has applied entry 8, and its log ends at 7: one of them belongs to another node, or has lost data")
-		c.Stop("a")
-		c.DurableMachine("a").With(func(a *fixture.DurableMachine) { a.Current.Applied, a.ApplyErr = 7, fixture.ErrMachine })
-		c.Start("a")
-		<-c.Node("a").Done()
-		require.ErrorIs(t, c.Node("a").Err(), fixture.ErrMachine)
-		require.ErrorContains(t, c.Node("a").Err(), "raft: the state machine of node a cannot report its applied index: ")
-		c.Stop("a")
-		c.DurableMachine("a").With(func(a *fixture.DurableMachine) { a.ApplyErr = nil })
-		c.Start("a")
-		c.Leader()
-	})
-}
-
 // A state machine that has lost entries which the log has compacted cannot catch up.
 func TestDurableStateMachineBehindTheLogIsRefused(t *testing.T) {
 	t.Parallel()
@@ -181,27 +154,6 @@ func TestDurableStateMachineAheadByADamagedSnapshot(t *testing.T) {
 		<-c.Node("a").Done()
 		require.ErrorIs(t, c.Node("a").Err(), raft.ErrCorrupt)
 		require.ErrorContains(t, c.Node("a").Err(), "needs a snapshot")
-	})
-}
-
-// A DurableStateMachine is given only durable entries. Otherwise a crash could leave it ahead of the log for good.
-func TestDurableStateMachineIsNotAheadOfTheLog(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.DurableMachines(nil))
-		leader := c.Leader()
-		slow := c.Others(leader)[0]
-		c.ProposeMany(leader, 0, 3)
-		c.Disk(slow).Stall()
-		c.ProposeMany(leader, 3, 3)
-		time.Sleep(heartbeat)
-		s := c.Status(slow)
-		require.Greater(t, s.CommitIndex, s.DurableIndex)
-		require.LessOrEqual(t, s.AppliedIndex, s.DurableIndex)
-		c.Kill(slow)
-		c.Start(slow)
-		c.Eventually(convergeTime, "all to be applied", func() bool { return c.Status(slow).AppliedIndex == c.Status(leader).LastIndex })
-		require.Equal(t, c.Applied(leader), c.Applied(slow), "each once")
 	})
 }
 

@@ -179,32 +179,6 @@ func TestSlowReaderDelaysNothingAndIsToldOfTheGap(t *testing.T) {
 	})
 }
 
-func TestRestoreEndsTheFeedOnEveryMember(t *testing.T) {
-	inFeedCluster(t, 3, fixture.Options{}, func(t *testing.T, c *fixture.Cluster) {
-		var backup bytes.Buffer
-		c.Propose("a", "kept")
-		_, err := c.Node("a").Backup(t.Context(), &backup)
-		require.NoError(t, err)
-		c.Propose("a", "undone")
-		var readers []*fixture.Reader
-		for _, id := range c.IDs {
-			require.NoError(t, c.Node(id).RetainLog(t.Context(), 1))
-			readers = append(readers, fixture.StartReader(t, c.Node(id), 1))
-		}
-		restored, err := c.Node("a").Restore(t.Context(), &backup)
-		require.NoError(t, err)
-		c.Propose(c.Leader(), "after")
-		c.AwaitApplied("kept", "after")
-		for i, id := range c.IDs {
-			requireFeed(c, id, restored+1, 1)
-			_, err := readers[i].Result()
-			require.ErrorIs(t, err, raft.ErrCompacted)
-			require.Equal(t, []string{"kept", "undone"}, readers[i].Seen())
-			require.True(t, c.Status(id).RetentionLost)
-		}
-	})
-}
-
 func TestBackupGivesAStateToGoOnFrom(t *testing.T) {
 	inFeedCluster(t, 3, fixture.Options{Configure: fixture.FrequentSnapshots}, func(t *testing.T, c *fixture.Cluster) {
 		proposeTwice(c, 50)

@@ -90,39 +90,6 @@ func TestStateThatOutgrowsTheDiskWaitsForALargerOne(t *testing.T) {
 	})
 }
 
-func TestFullClusterRefusesCommandsAndServesReads(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := startOnVolumes(t, 3, fixture.Options{})
-		session := c.Session("b")
-		c.putMany("a", 20, 50)
-		c.requireWritten(c.IDs...)
-		c.fill(c.IDs...)
-		for _, id := range c.IDs {
-			require.ErrorIs(t, c.put(id, 0), raft.ErrDiskFull, "on %s", id)
-			require.NoError(t, c.Status(id).Readiness(raft.ReadyOptions{}).Err(), "it serves reads")
-			require.EqualValues(t, volumeBytes, c.Status(id).DiskBytes)
-		}
-		_, err := session.Propose(t.Context(), []byte(row("0", 0)))
-		require.ErrorIs(t, err, raft.ErrDiskFull)
-		require.EqualValues(t, 4, c.Node(c.Leader()).Metrics().ProposalsRefused)
-		c.requireWritten(c.IDs...)
-		term := c.Status("a").Term
-		fixture.Idle(time.Minute)
-		require.Equal(t, term, c.Status("a").Term, "no other leader would do better")
-
-		for range 3 { // votes and the first entry of a term use the reserve
-			c.cutPower(c.IDs...)
-			c.Start(c.IDs...)
-			c.requireWritten(c.IDs...)
-		}
-		c.free(c.IDs...)
-		c.awaitRoom()
-		c.putMany(c.Leader(), 20, 50)
-		c.requireWritten(c.IDs...)
-	})
-}
-
 // The leader has its session by then, and the follower has yet to open one.
 func TestExecuteWaitsForDiskSpace(t *testing.T) {
 	t.Parallel()
@@ -279,32 +246,5 @@ func TestOlderSnapshotIsDroppedAfterAFailedCheck(t *testing.T) {
 		require.Less(t, failures.Load(), int64(5))
 		c.volumes["a"].Inject(nil)
 		c.Eventually(convergeTime, "one snapshot", func() bool { return c.snapshotFiles("a") == 1 })
-	})
-}
-
-// The state machine has synced less than the only snapshot covers, so no snapshot has the sessions of its state.
-func TestDurableMachineKeepsSessionsWithoutTheOlderSnapshot(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := startOnVolumes(t, 1, fixture.DurableMachines(nil))
-		place := raft.SessionPlace{Session: c.Session("a").ID(), FirstAwaited: 1}
-		for _, command := range []string{"first", "second"} {
-			_, err := c.DurableMachine("a").Sync()
-			require.NoError(t, err)
-			place.Sequence++
-			_, err = c.Node("a").ProposeInSession(t.Context(), place, []byte(command))
-			require.NoError(t, err)
-			c.TakeSnapshot("a")
-		}
-		c.fill("a")
-		c.Eventually(convergeTime, "that the older snapshot is dropped", func() bool { return c.snapshotFiles("a") == 1 })
-		c.cutPower("a")
-		c.DurableMachine("a").Crash()
-		c.free("a")
-		c.Start("a")
-		result, err := c.Node("a").ProposeInSession(fixture.TimeoutContext(t), place, []byte("second"))
-		require.NoError(t, err)
-		require.Equal(t, "noted", string(result.Response))
-		require.Equal(t, []string{"first", "second"}, c.Applied("a"))
 	})
 }

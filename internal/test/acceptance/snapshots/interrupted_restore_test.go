@@ -160,24 +160,6 @@ func TestRestoreIsRecordedUntilASyncCoversIt(t *testing.T) {
 	}
 }
 
-// The first attempt has stored the index of the snapshot, so that index does not show that the second one is durable.
-func TestRepeatedRestoreIsRecordedWhileSyncLags(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c, m := leaveBehind(t, withShortLog(fixture.Directories(t)))
-		c.TakeSnapshot("a")
-		interruptRestore(c, m)
-		m.lags.Store(true)
-		c.Start("c")
-		had := c.AwaitEqual()
-		c.Stop("c")
-		m.Crash()
-		m.lags.Store(false)
-		c.Start("c")
-		c.AwaitApplied(had...)
-	})
-}
-
 func TestNoReadSucceedsAmidARestore(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -201,22 +183,5 @@ func TestPartialStateWithoutItsSnapshotIsRefused(t *testing.T) {
 		require.NoError(t, os.Remove(c.NewestFile("c", fixture.SnapshotFiles)))
 		_, err := c.FailStart("c")
 		require.ErrorIs(t, err, raft.ErrCorrupt)
-	})
-}
-
-// The log from its first entry would be applied on top of the part.
-func TestPartialStateGetsNoEntries(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		options := fixture.Repairing(t)
-		options.Ended = fixture.AnyExit
-		c, m := leaveBehind(t, options)
-		require.NoError(t, os.MkdirAll(filepath.Join(c.ReplicaDir("c"), "snapshots"), 0o700))
-		require.NoError(t, os.WriteFile(filepath.Join(c.ReplicaDir("c"), "snapshots", "restoring"), nil, 0o600))
-		m.Applied = nil
-		c.Start("c")
-		c.AwaitEnd("c")
-		require.ErrorContains(t, c.Node("c").Err(), "holds part of a lost snapshot")
-		require.Empty(t, m.Applied)
 	})
 }

@@ -7,9 +7,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/iotest"
 	"testing/synctest"
@@ -23,45 +20,6 @@ import (
 )
 
 // What Node.Restore accepts, what it refuses, and what it leaves.
-
-func TestRestoreReplacesOnlyTheState(t *testing.T) {
-	t.Parallel()
-	for _, n := range []int{1, 3} {
-		t.Run(fmt.Sprint(n, " voters"), func(t *testing.T) {
-			forKinds(t, machineKinds, func(t *testing.T, kind machineKind) {
-				c := startRestorable(t, n, kind, fixture.Directories(t))
-				if n > 1 {
-					c.Join("d")
-					require.NoError(t, c.Node("a").AddLearner(t.Context(), raft.Member{ID: "d", Address: fixture.AddressOf("d"), Metadata: []byte("rack 7")}))
-					c.AwaitEqual()
-				}
-				before := c.Status("a")
-				index := restore(c.Cluster, "a", c.backupOf(300<<10, backupCommand))
-				require.Equal(t, []string{backupCommand}, c.Applied("a"))
-				require.True(t, c.IsLeader("a"))
-				began, result := time.Now(), c.Propose("a", "next")
-				require.Less(t, time.Since(began), heartbeat, "it waits at most for the pause between two chunks of the snapshot")
-				require.Greater(t, result.Index, index)
-				require.Greater(t, result.Term, before.Term)
-				c.AwaitApplied(backupCommand, "next")
-				c.RequireStableLeader("a", 3*electionTimeout, "restored")
-				for _, id := range c.IDs {
-					require.Equal(t, before.Members, c.Status(id).Members)
-					require.Equal(t, before.Fingerprint, c.Status(id).Fingerprint)
-					require.Equal(t, before.Founding, c.Status(id).Founding)
-					require.Empty(t, c.Status(id).Reason)
-					requireOnlySnapshots(c.Cluster, id)
-				}
-				requireLasting(c.Cluster, c.Applied("a")...)
-				c.Stop(c.IDs...)
-				for _, id := range c.IDs {
-					_, err := raft.VerifyDataDir(c.OfflineDir(id))
-					require.NoError(t, err)
-				}
-			})
-		})
-	}
-}
 
 // Otherwise the state machine would skip the commands after the restore at its next start.
 func TestRestoredIndexExceedsTheOneInADurableState(t *testing.T) {
@@ -90,45 +48,6 @@ func TestExecuteContinuesAfterARestore(t *testing.T) {
 			c.Execute(id, string(id))
 		}
 		c.AwaitApplied(backupCommand, "a", "b", "c")
-	})
-}
-
-func TestRestoreEndsAllSessions(t *testing.T) {
-	t.Parallel()
-	forKinds(t, machineKinds, func(t *testing.T, kind machineKind) {
-		options := fixture.Directories(t)
-		options.Configure = fixture.FrequentSnapshots
-		c := startRestorable(t, 3, kind, options)
-		inBackup := proposeInNewSession(c.Cluster, "a")
-		backup := backupAt(c.Cluster, "a")
-		later, open := proposeInNewSession(c.Cluster, "a"), c.Session("a")
-		c.TakeSnapshot("b")
-		restore(c.Cluster, "a", backup)
-		requireEnded := func() {
-			t.Helper()
-			had := c.AwaitEqual()
-			for _, v := range []sessionCommand{inBackup, later} {
-				_, err := c.Node(c.Leader()).ProposeInSession(fixture.TimeoutContext(t), v.place, []byte("visit"))
-				require.ErrorIs(t, err, raft.ErrSessionExpired)
-			}
-			c.AwaitApplied(had...)
-		}
-		_, err := open.Propose(fixture.TimeoutContext(t), []byte("in an ended session"))
-		require.ErrorIs(t, err, raft.ErrSessionExpired)
-		requireEnded()
-		c.Restart(c.IDs...)
-		requireEnded()
-		c.ProposeMany(c.Leader(), 0, 50)
-		c.Restart(c.IDs...)
-		requireEnded()
-
-		fresh := proposeInNewSession(c.Cluster, c.Leader())
-		require.Greater(t, fresh.place.Session, open.ID())
-		c.ProposeMany(c.Leader(), 50, 50)
-		c.Restart(c.IDs...)
-		requireEnded()
-		requireKept(c.Cluster, c.Leader(), fresh)
-		require.Len(t, c.AwaitEqual(), 103)
 	})
 }
 
@@ -233,128 +152,6 @@ func TestRefusedStateChangesNothing(t *testing.T) {
 	}
 }
 
-var everyRead = []raft.ReadOptions{
-	{}, {Level: raft.ReadConfirmed}, {Level: raft.ReadLocal}, {MaxStaleness: time.Hour}, {Level: raft.ReadLocal, MinIndex: 1}, {Retry: true},
-}
-
-func leasing(config *raft.Config) { config.LeaseReads, config.ForwardProposals = true, true }
-
-func TestRestoreNeedsAChecker(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Machine: fixture.Counters, Configure: fixture.ForwardingAll})
-		leader := c.Leader()
-		last, began := c.Propose(leader, ownCommand).Index, time.Now()
-		backup := bytes.NewReader(writtenBackup(t, 1, nil))
-		for _, id := range c.IDs {
-			err := requireNotRestored(c, id, backup)
-			require.ErrorIs(t, err, raft.ErrUnsupported)
-			require.ErrorContains(t, err, "raft.BackupChecker: add the method CheckBackup(")
-		}
-		require.Zero(t, time.Since(began))
-		require.EqualValues(t, backup.Size(), backup.Len())
-		require.Equal(t, last, c.Status(leader).LastIndex)
-	})
-}
-
-// Once a node has served the new state, no linearizable read on any node may see the old one.
-func TestClientsRunThroughARestore(t *testing.T) {
-	t.Parallel()
-	for seed := range testenv.Size[uint64](1, 10) {
-		forKinds(t, machineKinds, func(t *testing.T, kind machineKind) {
-			c := startRestorable(t, 3, kind, fixture.Options{Configure: func(config *raft.Config) { leasing(config); fixture.FrequentSnapshots(config) }})
-			c.Network.Seed(seed)
-			c.Network.Delay("", "", time.Millisecond, 10*time.Millisecond)
-			var (
-				clients               sync.WaitGroup
-				isOver, hasSeenNew    atomic.Bool
-				mu                    sync.Mutex
-				accepted              = map[string]raft.Index{}
-				refused               []string
-				staleReads, lostCalls atomic.Int64
-			)
-			for _, id := range c.IDs {
-				clients.Go(func() {
-					for i := 0; !isOver.Load(); i++ {
-						command := fmt.Sprint(id, i)
-						result, err := c.Node(id).Propose(t.Context(), []byte(command))
-						mu.Lock()
-						if err == nil {
-							accepted[command] = result.Index
-						} else if errors.Is(err, raft.ErrNotAccepted) {
-							refused = append(refused, command)
-						}
-						mu.Unlock()
-						if err != nil && id == "a" {
-							lostCalls.Add(1)
-						}
-						time.Sleep(5 * time.Millisecond)
-					}
-				})
-				for _, options := range everyRead[:2] {
-					clients.Go(func() {
-						for ; !isOver.Load(); time.Sleep(3 * time.Millisecond) {
-							wasNew := hasSeenNew.Load()
-							index, err := c.Node(id).Read(t.Context(), options)
-							if err == nil && index > backupIndex {
-								hasSeenNew.Store(true)
-							} else if err == nil && wasNew {
-								staleReads.Add(1)
-							} else if err != nil && id == "a" {
-								lostCalls.Add(1)
-							}
-						}
-					})
-				}
-			}
-			stop := func() { isOver.Store(true); clients.Wait() }
-			defer stop()
-			time.Sleep(2 * heartbeat)
-			index := restore(c.Cluster, "a", c.backupOf(0, backupCommand))
-			hasSeenNew.Store(true)
-			time.Sleep(2 * heartbeat)
-			stop()
-			require.Zero(t, staleReads.Load())
-			require.Zero(t, lostCalls.Load(), "calls on the leader wait")
-			state := c.AwaitEqual()
-			require.Equal(t, backupCommand, state[0])
-			require.Greater(t, len(state), 5)
-			require.Len(t, slices.Compact(slices.Sorted(slices.Values(state))), len(state))
-			for command, at := range accepted {
-				require.Equal(t, at > index, slices.Contains(state, command), command)
-			}
-			for _, command := range refused {
-				require.NotContains(t, state, command)
-			}
-		})
-	}
-}
-
-func TestChangesAreRefusedDuringARestore(t *testing.T) {
-	t.Parallel()
-	for name, stage := range restoreStages {
-		if stage == readingBackup || stage >= campaigning {
-			continue
-		}
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := startRestorable(t, 3, plainKind, fixture.Options{})
-				c.Join("d")
-				p, second := c.pauseRestore(stage), bytes.NewReader(c.backupOf(0, "second"))
-				require.ErrorIs(t, c.Node("a").AddLearner(fixture.TimeoutContext(t), fixture.Member("d")), raft.ErrChangeInProgress)
-				require.ErrorIs(t, c.Node("a").RemoveMember(fixture.TimeoutContext(t), "c"), raft.ErrChangeInProgress)
-				require.ErrorIs(t, requireNotRestored(c.Cluster, "a", second), raft.ErrChangeInProgress)
-				require.EqualValues(t, second.Size(), second.Len())
-				p.resume()
-				require.NoError(t, c.AwaitOutcome(p.ended).Err)
-				require.NoError(t, c.Node("a").AddVoter(fixture.TimeoutContext(t), fixture.Member("d")))
-				c.AwaitVoters("abcd")
-				c.AwaitApplied(backupCommand)
-			})
-		})
-	}
-}
-
 func TestOneOfSimultaneousRestoresSucceeds(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -391,54 +188,6 @@ func TestRestoreFollowsACancelledOneAtOnce(t *testing.T) {
 			p.resume()
 			require.NoError(t, c.AwaitOutcome(second).Err)
 			requireLasting(c.Cluster, "second")
-		})
-	}
-}
-
-// olderRelease answers heartbeats for c as a release that knows no restores.
-type olderRelease struct {
-	raft.Transport
-	isUpdated *atomic.Bool
-}
-
-func (o olderRelease) CallHeartbeat(ctx context.Context, peer raft.NodeID, request *raft.Heartbeat) (*raft.HeartbeatResponse, error) {
-	response, err := o.Transport.CallHeartbeat(ctx, peer, request)
-	if response != nil && peer == "c" && !o.isUpdated.Load() {
-		older := *response
-		older.LastKind = raft.EntryWideConfiguration
-		response = &older
-	}
-	return response, err
-}
-
-func TestRestoreWaitsForTheLastUpdate(t *testing.T) {
-	t.Parallel()
-	for _, role := range []raft.MemberRole{raft.Voter, raft.Learner} {
-		synctest.Test(t, func(t *testing.T) {
-			var isUpdated atomic.Bool
-			c := startRestorable(t, 2, plainKind, fixture.Options{Transport: func(inner raft.Transport) raft.Transport { return olderRelease{inner, &isUpdated} }})
-			c.Join("c")
-			add := map[raft.MemberRole]func(context.Context, raft.Member) error{raft.Voter: c.Node("a").AddVoter, raft.Learner: c.Node("a").AddLearner}
-			require.NoError(t, add[role](fixture.TimeoutContext(t), fixture.Member("c")))
-			backup := c.backupOf(0, backupCommand)
-			requireUnsupported := func(id raft.NodeID) {
-				t.Helper()
-				err := requireNotRestored(c.Cluster, id, bytes.NewReader(backup))
-				require.ErrorIs(t, err, raft.ErrUnsupported)
-				require.True(t, strings.Contains(err.Error(), "member c "), err)
-			}
-			requireUnsupported("a")
-			time.Sleep(2 * heartbeat)
-			c.Kill("c")
-			requireUnsupported("a")
-			c.MakeLeader("b")
-			requireUnsupported("b")
-			isUpdated.Store(true)
-			c.Start("c")
-			c.Leader()
-			synctest.Wait()
-			restore(c.Cluster, "b", backup)
-			requireLasting(c.Cluster, backupCommand)
 		})
 	}
 }

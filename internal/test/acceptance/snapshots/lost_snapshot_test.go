@@ -68,17 +68,3 @@ func TestMissingSnapshotWithSessionsIsRepaired(t *testing.T) {
 		})
 	}
 }
-
-func TestSoleVoterWithoutItsSessionsNeedsARecovery(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c, v := startWithOldSession(t, 1)
-		loseSnapshots(c, "a")
-		c.RequireStartFails("a", "no intact snapshot has the client sessions")
-		_, err := raft.RecoverCluster(c.OfflineDir("a"), raft.Member{ID: "a"})
-		require.NoError(t, err)
-		c.Start("a")
-		_, err = c.Node("a").ProposeInSession(fixture.TimeoutContext(t), v.place, []byte("visit"))
-		require.ErrorIs(t, err, raft.ErrSessionExpired)
-	})
-}

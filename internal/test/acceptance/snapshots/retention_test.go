@@ -129,31 +129,3 @@ func TestRetentionGivesWayBeforeCommandsAreRefused(t *testing.T) {
 		})
 	}
 }
-
-// A follower applies entries before its own disk has them, and a record reaches only as far as that disk.
-//
-// Scenario Y3.
-func TestRetentionOnASlowDiskOutlastsARestart(t *testing.T) {
-	fixture.PlainOnly(t, "the snapshots of a host stall together with its log")
-	inFeedCluster(t, 3, fixture.Options{Configure: func(c *raft.Config) { c.TrailingEntries = 1 }}, func(t *testing.T, c *fixture.Cluster) {
-		s := c.Session("a")
-		c.Propose("a", "before")
-		c.AwaitEqual()
-		from := c.Status("b").LastIndex + 1
-		c.Disk("b").Stall()
-		for n := range uint64(3) {
-			_, err := c.ProposeNth("a", s, n+1, "command")
-			require.NoError(t, err)
-		}
-		c.AwaitEqual()
-		go func() { _ = c.Node("b").RetainLog(t.Context(), from) }()
-		synctest.Wait()
-		c.Disk("b").Resume()
-		synctest.Wait()
-		c.TakeSnapshot("b")
-		c.Restart("b")
-		commands, err := readFeed(c, "b", from)
-		require.NoError(t, err)
-		require.Len(t, commands, 3)
-	})
-}

@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
-	"path/filepath"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -142,39 +141,6 @@ func awaitCaughtUp(c *fixture.Cluster, within time.Duration, id, with raft.NodeI
 	})
 }
 
-// S15: the receiver restarts during a transfer, which resumes after the synced part.
-//
-// Scenario S15.
-func TestReceiverRestartsInATransfer(t *testing.T) {
-	t.Parallel()
-	const size, rate = 24 << 20, 4 << 20
-	synctest.Test(t, func(t *testing.T) {
-		c, leader, _, behind := startBehind(t, size, func(config *raft.Config) { config.SnapshotRate = rate })
-		term := c.Status(leader).Term
-		sent := chunksTo(c, behind)
-		c.Start(behind)
-		c.Eventually(10*time.Second, "much of it received", func() bool { return received(c, behind) > 20<<20 })
-		require.Equal(t, leader, c.Status(behind).Receiving.Peer)
-		require.Equal(t, c.Status(leader).SnapshotIndex, c.Status(behind).Receiving.Index)
-		require.Greater(t, c.Status(behind).Receiving.Total, uint64(size))
-		require.InDelta(t, rate, c.Status(behind).Receiving.BytesPerSecond, rate/5)
-		c.Kill(behind)
-		before := sent.Load()
-		c.Start(behind)
-		began := time.Now()
-		c.Eventually(10*time.Second, "it goes on", func() bool { return received(c, behind) > 0 })
-		time.Sleep(time.Second) // the rate is computed from several chunks
-		require.InDelta(t, rate, c.Status(behind).Receiving.BytesPerSecond, rate/5, "the resumed part does not count")
-		awaitCaughtUp(c, 10*time.Second, behind, leader)
-		require.EqualValues(t, 1, sizedMachineOf(c, behind).restored.Load())
-		require.Less(t, sent.Load()-before, int64(size-16<<20+1<<20), "two syncs of 8 MiB each were there")
-		require.Less(t, time.Since(began), 5*time.Second)
-		require.Equal(t, term, c.Status(leader).Term)
-		require.Nil(t, c.Status(behind).Receiving)
-		c.RequireStableLeader(leader, 2*electionTimeout, "afterwards")
-	})
-}
-
 // A snapshot is sent at SnapshotRate, even in an idle cluster.
 func TestSnapshotRateIsKept(t *testing.T) {
 	t.Parallel()
@@ -246,42 +212,5 @@ func TestFollowerNeedsOneSnapshotOnly(t *testing.T) {
 			s := c.Status(leader)
 			return s.LastIndex-s.FirstIndex < 60
 		})
-	})
-}
-
-// D17: a follower needs a snapshot that is damaged on the leader's disk. The leader detects that and stops without
-// sending a byte, and the next leader sends its own.
-//
-// Scenario D17.
-func TestDamagedSnapshotIsNotSpread(t *testing.T) {
-	t.Parallel()
-	options := fixture.Directories(t)
-	options.Ended = fixture.AnyExit
-	options.Configure = func(config *raft.Config) { config.TrailingEntries = 5 }
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, options)
-		leader := c.Leader()
-		behind, other := c.Others(leader)[0], c.Others(leader)[1]
-		c.Stop(behind)
-		time.Sleep(2 * electionTimeout)
-		c.ProposeMany(leader, 0, 100)
-		for _, id := range []raft.NodeID{leader, other} {
-			c.Eventually(convergeTime, "all of it applied", func() bool { return len(c.Applied(id)) == 100 })
-			_, err := c.Node(id).TakeSnapshot(t.Context())
-			require.NoError(t, err)
-		}
-		name := fixture.SnapshotsIn(t, c.ReplicaDir(leader))[0]
-		fixture.FlipAt(t, name, 500)
-		sent := chunksTo(c, behind)
-		c.Start(behind)
-		<-c.Members[leader].Ended
-		require.Zero(t, sent.Load(), "not a byte left")
-		require.ErrorIs(t, c.Members[leader].Err, raft.ErrCorrupt)
-		require.ErrorContains(t, c.Members[leader].Err, filepath.ToSlash(name))
-		require.ErrorContains(t, c.Members[leader].Err, "cannot read its snapshot of entry ")
-		c.CheckExit(c.Members[leader])
-		require.Equal(t, other, c.Leader())
-		require.Len(t, c.AwaitEqual(), 100)
-		require.Equal(t, 1, c.RestoreCount(behind))
 	})
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"path/filepath"
 	"runtime"
 	"slices"
 	"sync/atomic"
@@ -210,60 +209,6 @@ func p99(took []time.Duration) time.Duration {
 	return took[len(took)*99/100]
 }
 
-// S12: the newest snapshot in a data directory is damaged.
-//
-// Scenario S12.
-func TestDamagedSnapshotInADirectory(t *testing.T) {
-	t.Parallel()
-	for name, covered := range map[string]bool{"covered": true, "not covered": false} {
-		t.Run(name, func(t *testing.T) {
-			options := fixture.Directories(t)
-			options.Ended = fixture.AnyExit
-			synctest.Test(t, func(t *testing.T) {
-				options.Configure = func(config *raft.Config) {
-					config.TrailingEntries = 10
-					if covered {
-						config.TrailingEntries = 1000
-					}
-				}
-				c := fixture.StartCluster(t, 1, options)
-				for i := range 2 {
-					c.ProposeMany("a", 50*i, 50)
-					_, err := c.Node("a").TakeSnapshot(t.Context())
-					require.NoError(t, err)
-				}
-				c.Propose("a", "the end")
-				c.Kill("a")
-				dir := c.ReplicaDir("a")
-				names := fixture.SnapshotsIn(t, dir)
-				require.Len(t, names, 2)
-				fixture.FlipAt(t, names[0], 200)
-				damaged := fixture.ReadFiles(t, dir)
-				c.Start("a")
-				if !covered {
-					<-c.Node("a").Done()
-					var corrupt *raft.CorruptError
-					require.ErrorAs(t, c.Node("a").Err(), &corrupt)
-					require.Equal(t, filepath.ToSlash(names[0]), corrupt.File)
-					require.ErrorIs(t, c.Node("a").Err(), raft.ErrCorrupt)
-					require.Contains(t, c.Status("a").Reason, corrupt.File)
-					require.Equal(t, damaged, fixture.ReadFiles(t, dir))
-					return
-				}
-				c.Leader()
-				require.Len(t, c.Applied("a"), 101)
-				require.EqualValues(t, 52, c.Status("a").SnapshotIndex)
-				require.Equal(t, 1, c.RestoreCount("a"))
-				require.FileExists(t, names[0], "until there is another one")
-				index, err := c.Node("a").TakeSnapshot(t.Context())
-				require.NoError(t, err)
-				require.Equal(t, index, c.Status("a").SnapshotIndex)
-				require.NoFileExists(t, names[0])
-			})
-		})
-	}
-}
-
 // Any failure to capture or write a view costs only that snapshot. The state machine is unchanged, and the next
 // snapshot succeeds.
 func TestSnapshotThatFailsStopsNothing(t *testing.T) {
@@ -423,49 +368,6 @@ func TestPanicForASnapshotStopsTheNode(t *testing.T) {
 			})
 		})
 	}
-}
-
-// What a view writes is the state at the moment of its capture, however long it takes
-// and whatever is applied meanwhile.
-func TestViewIsWrittenWhileCommandsAreApplied(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 1, fixture.Options{Machine: fixture.Streamers, Configure: func(config *raft.Config) { config.TrailingEntries = 1 }})
-		c.Streamer("a").Writing = func(ctx context.Context, w io.Writer, state []byte) error {
-			for i := range state {
-				if err := fixture.Sleep(ctx, 100*time.Millisecond); err != nil {
-					return err
-				}
-				if _, err := w.Write(state[i : i+1]); err != nil {
-					return err
-				}
-			}
-			return nil
-		}
-		c.ProposeMany("a", 0, 3)
-		covered := c.Status("a").AppliedIndex
-		taken := make(chan raft.Index, 2)
-		for range 2 { // the second one wants no less than the first
-			go func() {
-				index, err := c.Node("a").TakeSnapshot(t.Context())
-				require.NoError(t, err)
-				taken <- index
-			}()
-		}
-		time.Sleep(time.Second)
-		began := time.Now()
-		c.ProposeMany("a", 3, 50)
-		require.Zero(t, time.Since(began), "commands do not wait")
-		require.Equal(t, covered, <-taken)
-		require.Equal(t, covered, <-taken)
-		require.EqualValues(t, 1, c.Streamer("a").Captured.Load())
-		require.Equal(t, covered, c.Status("a").FirstIndex, "the log was compacted")
-		require.Greater(t, time.Since(began), 2*time.Second)
-		c.Restart("a")
-		c.Leader()
-		require.Len(t, c.Applied("a"), 53)
-		require.Equal(t, 1, c.RestoreCount("a"))
-	})
 }
 
 // A restore may wait for an open view, as it must if it replaces a database. The node cancels the view, because

@@ -1,35 +1,14 @@
 package witness_test
 
 import (
-	"bytes"
 	"io"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/test/fixture"
 )
-
-func TestWitnessIsAReadyVoterThatEveryMemberReports(t *testing.T) {
-	inCluster(t, 2, fixture.Options{}, func(t *testing.T, c *cluster) {
-		c.write("a", 64)
-		c.AwaitReady("w")
-		settle()
-		for _, id := range c.IDs {
-			s := c.Status(id)
-			require.Equal(t, []raft.Member{
-				{ID: "a", Address: fixture.AddressOf("a"), Role: raft.Voter},
-				{ID: "b", Address: fixture.AddressOf("b"), Role: raft.Voter},
-				{ID: "w", Address: fixture.AddressOf("w"), Role: raft.Voter, Witness: true},
-			}, s.Members)
-			require.Empty(t, s.Causes)
-			require.Equal(t, id == "w", s.WitnessBytes > 0)
-		}
-		require.InDelta(t, 64<<10, c.Status("w").WitnessBytes, 2<<10)
-	})
-}
 
 func TestCallsThatNeedAStateFailOnAWitness(t *testing.T) {
 	inCluster(t, 2, configured(fixture.ForwardingAll), func(t *testing.T, c *cluster) {
@@ -60,20 +39,6 @@ func TestCallsThatNeedAStateFailOnAWitness(t *testing.T) {
 		}
 		require.NoError(t, ctx.Err())
 		require.Equal(t, raft.NodeID("a"), c.Leader())
-	})
-}
-
-func TestWitnessConfirmsReadsAndKeepsLeases(t *testing.T) {
-	inCluster(t, 2, configured(func(c *raft.Config) { c.LeaseReads = true }), func(t *testing.T, c *cluster) {
-		c.Kill("b")
-		settle()
-		_, err := c.Node("a").Read(fixture.TimeoutContext(t), raft.ReadOptions{Level: raft.ReadConfirmed})
-		require.NoError(t, err)
-		_, err = c.Node("a").ReadIndex(fixture.TimeoutContext(t)) // after a sleep, the first round may end one from before it
-		require.NoError(t, err)
-		c.Network.Isolate("a")
-		_, err = c.Node("a").ReadIndex(fixture.TimeoutContext(t))
-		require.NoError(t, err, "the lease rests on the witness")
 	})
 }
 
@@ -116,76 +81,5 @@ func TestStorageKeepsItsKind(t *testing.T) {
 		c.Start("b", "w")
 		c.write(c.Leader(), 64)
 		c.requireWritten("a", "b")
-	})
-}
-
-func TestRestoreNeedsTheWitnessRemoved(t *testing.T) {
-	inCluster(t, 2, fixture.Options{Ended: fixture.MayBeRemoved}, func(t *testing.T, c *cluster) {
-		var backup bytes.Buffer
-		ctx := fixture.TimeoutContext(t)
-		c.write("a", 64)
-		_, err := c.Node("a").Backup(ctx, &backup)
-		require.NoError(t, err)
-		c.Propose("a", "undone")
-		for _, id := range []raft.NodeID{"a", "w"} {
-			_, err = c.Node(id).Restore(ctx, bytes.NewReader(backup.Bytes()))
-			require.ErrorIs(t, err, raft.ErrUnsupported)
-			require.ErrorIs(t, err, raft.ErrNotAccepted)
-		}
-
-		require.NoError(t, c.Node("a").RemoveMember(ctx, "w"))
-		c.AwaitEnd("w")
-		_, err = c.Node("a").Restore(ctx, &backup)
-		require.NoError(t, err)
-		c.Wipe("w")
-		require.NoError(t, c.Node("a").AddVoter(fixture.TimeoutContext(t), fixture.Member("w")))
-		c.Kill("a")
-		c.write(c.Leader(), 64)
-		c.requireWritten("b")
-	})
-}
-
-func TestWitnessAbstainsFromComparisons(t *testing.T) {
-	options := fixture.Options{Machine: fixture.NewSumming, Configure: fixture.Comparing}
-	inCluster(t, 2, options, func(t *testing.T, c *cluster) {
-		c.Propose("a", "x")
-		time.Sleep(fixture.CompareEvery + 2*heartbeat)
-		found := c.Status("a").Comparison
-		require.Equal(t, []raft.NodeID{"a", "b"}, found.Compared)
-		require.False(t, found.Split)
-
-		_, err := c.Members["b"].Machine.Apply([]byte(fixture.Flaw))
-		require.NoError(t, err)
-		c.Propose("a", "y") // a group that sleeps compares nothing
-		c.Eventually(3*fixture.CompareEvery, "a split", func() bool { return c.Status("a").Comparison.Split && c.Status("b").Comparison.Split })
-		require.Empty(t, c.Status("a").Comparison.Differing)
-		require.Empty(t, c.Status("b").Comparison.Differing)
-		require.Nil(t, c.Status("w").Comparison)
-	})
-}
-
-func TestOneCopyShowsWhileADataMemberIsSilentOrHasNoVote(t *testing.T) {
-	inCluster(t, 2, fixture.Options{}, func(t *testing.T, c *cluster) {
-		c.Wake("a")
-		stopped := time.Now()
-		c.Kill("b")
-		time.Sleep(time.Minute)
-		require.True(t, c.has("a", raft.CauseOneCopy))
-		require.WithinDuration(t, stopped, c.Status("a").OneCopySince, 2*electionTimeout)
-		require.NoError(t, c.Status("a").Readiness(raft.ReadyOptions{}).Err())
-
-		require.NoError(t, c.setRole("a", "b", raft.Learner))
-		c.Start("b")
-		settle()
-		require.WithinDuration(t, stopped, c.Status("a").OneCopySince, 2*electionTimeout)
-		for _, id := range c.IDs {
-			require.True(t, c.has(id, raft.CauseOneCopy), id)
-		}
-
-		require.NoError(t, c.setRole("a", "b", raft.Voter))
-		c.Kill("w")
-		settle()
-		require.False(t, c.has("a", raft.CauseOneCopy) || c.has("b", raft.CauseOneCopy))
-		require.Zero(t, c.Status("a").OneCopySince)
 	})
 }

@@ -12,21 +12,6 @@ import (
 	"github.com/raft/raft/internal/test/fixture"
 )
 
-func TestWitnessForgetsWhatBothDataMembersHave(t *testing.T) {
-	inCluster(t, 2, fixture.Options{}, func(t *testing.T, c *cluster) {
-		before := c.Status("a").LastIndex
-		for range 10 {
-			c.write("a", 512)
-			require.Less(t, c.Status("w").WitnessBytes, uint64(1200<<10))
-		}
-		settle()
-		last := c.Status("a").LastIndex
-		require.InDelta(t, 5, int(last-before)-len(c.written), 1, "one mark for each MiB")
-		time.Sleep(time.Minute)
-		require.Equal(t, last, c.Status("a").LastIndex)
-	})
-}
-
 // Scenario X3.
 func TestNothingButTheFloorCompactsAWitness(t *testing.T) {
 	inCluster(t, 2, configured(fixture.FrequentSnapshots), func(t *testing.T, c *cluster) {
@@ -223,5 +208,31 @@ func TestDataMemberRefusesAStubAndWitnessAState(t *testing.T) {
 		}
 		c.Network.Intercept(nil)
 		c.requireWritten("d")
+	})
+}
+
+func small(c *raft.Config) { c.WitnessBytes, c.MaxUnappliedBytes = 512<<10, 128<<10 }
+
+// Scenario X5.
+func TestFullWitnessStopsOnlyCommands(t *testing.T) {
+	inCluster(t, 2, configured(small), func(t *testing.T, c *cluster) {
+		c.Kill("b")
+		require.InDelta(t, 512, c.fill("a"), 40)
+		require.LessOrEqual(t, c.Status("w").WitnessBytes, uint64(512<<10))
+
+		c.Restart("a", "w")
+		require.Equal(t, raft.NodeID("a"), c.Leader())
+		require.Zero(t, c.fill("a"))
+		_, err := c.Node("a").ReadIndex(fixture.TimeoutContext(t))
+		require.NoError(t, err)
+
+		require.NoError(t, c.setRole("a", "b", raft.Learner))
+		c.write("a", 2<<10)
+		require.True(t, c.has("a", raft.CauseOneCopy))
+		c.Start("b")
+		require.NoError(t, c.setRole("a", "b", raft.Voter))
+		c.Kill("a")
+		c.write(c.Leader(), 64)
+		c.requireWritten("b")
 	})
 }

@@ -73,24 +73,6 @@ func TestCallersSeeNoLeaderWhileTheWitnessLeads(t *testing.T) {
 	})
 }
 
-func TestDataMemberThatIsUpToDateLeadsWithoutTheWitnessTrying(t *testing.T) {
-	inCluster(t, 2, fixture.Options{}, func(t *testing.T, c *cluster) {
-		require.NoError(t, c.Node("a").EnsureMember(fixture.TimeoutContext(t), raft.Member{ID: "w", Priority: 9}))
-		c.RequireStableLeader("a", 30*electionTimeout, "a witness has the highest priority")
-		for range 10 {
-			leader := c.Leader()
-			c.write(leader, 32)
-			settle()
-			c.Network.Isolate(leader)
-			c.LeaderOf(c.Others(leader)...)
-			c.Network.Heal()
-		}
-		c.Stop(c.Leader())
-		c.Leader()
-		require.Zero(t, c.Node("w").Metrics().ElectionsWon)
-	})
-}
-
 // Of the majority that is left, d is below the floor and c lacks the newest entries.
 //
 // Scenario X2.

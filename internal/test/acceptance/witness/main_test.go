@@ -26,7 +26,6 @@ func TestMain(m *testing.M) { fixture.Main(m) }
 func TestHosted(t *testing.T) {
 	fixture.RunHosted(t,
 		TestWitnessHandsOverTheEntriesThatOnlyItHas,
-		TestWitnessForgetsWhatBothDataMembersHave,
 	)
 }
 

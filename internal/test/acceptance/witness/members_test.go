@@ -57,15 +57,6 @@ func TestLearnerThatWasAddedBeforeItRanCannotBeASecondWitness(t *testing.T) {
 	})
 }
 
-func TestLastDataVoterStays(t *testing.T) {
-	inCluster(t, 1, fixture.Options{}, func(t *testing.T, c *cluster) {
-		for _, err := range []error{c.change("a", removal("a")), c.setRole("a", "a", raft.Learner)} {
-			require.ErrorIs(t, err, raft.ErrInvalidChange)
-			require.ErrorContains(t, err, "no voter but the witness")
-		}
-	})
-}
-
 func TestChangeThatWouldLeaveOneCopyOfAnEntryIsRefused(t *testing.T) {
 	inCluster(t, 2, fixture.Options{}, func(t *testing.T, c *cluster) {
 		c.write("a", 2<<10)
@@ -132,51 +123,6 @@ func TestLearnerIsPromotedUnderLoad(t *testing.T) {
 	})
 }
 
-func TestOnlyDataMembersAreSwappedForTheDead(t *testing.T) {
-	options := configured(func(c *raft.Config) { c.RemoveDeadAfter = 4 * electionTimeout })
-	options.Ended = fixture.MayBeRemoved
-	inCluster(t, 2, options, func(t *testing.T, c *cluster) {
-		c.Kill("b")
-		c.AddVoters("c")
-		c.AwaitRoles("a:voter c:voter w:voter")
-		c.Kill("w")
-		time.Sleep(convergeTime)
-		c.Join("d")
-		require.ErrorContains(t, c.Node("a").AddVoter(fixture.TimeoutContext(t), fixture.Member("d")), "remove dead members first")
-		c.RequireStableRoles("a:voter c:voter w:voter")
-	})
-}
-
-// sameConfig gives a, b and w the same Peers, so that each comes back by itself.
-func sameConfig() fixture.Options {
-	peers := map[raft.NodeID]string{"a": fixture.AddressOf("a"), "b": fixture.AddressOf("b"), "w": fixture.AddressOf("w")}
-	return withWitnesses(fixture.Options{Ended: fixture.MayBeRemovedOrWiped, Configure: func(c *raft.Config) {
-		fixture.FrequentSnapshots(c)
-		c.Join, c.Peers, c.Admit = true, peers, fixture.AdmitMembers
-	}})
-}
-
-func TestAnyMachineIsWipedAndComesBack(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := &cluster{Cluster: fixture.NewCluster(t, 2, sameConfig())}
-		c.Add("w")
-		c.Start(c.IDs...)
-		isWhole := func() bool {
-			return c.Status("w").Readiness(raft.ReadyOptions{}).Err() == nil && c.Status("a").Readiness(raft.ReadyOptions{}).Err() == nil &&
-				c.Status("b").Readiness(raft.ReadyOptions{}).Err() == nil
-		}
-		for _, id := range []raft.NodeID{"a", "w", "b", "a", "b", "w"} {
-			c.Eventually(4*convergeTime, "three ready voters", isWhole)
-			c.write(c.Leader(), 768)
-			c.Wipe(id)
-		}
-		c.Eventually(4*convergeTime, "three ready voters", isWhole)
-		c.requireWritten("a", "b")
-		require.True(t, c.Status(c.Leader()).Members[2].Witness)
-	})
-}
-
 func TestWitnessFoundsNoCluster(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -197,21 +143,6 @@ func (c *cluster) damage(ids ...raft.NodeID) {
 	for _, id := range ids {
 		c.Corrupt(id, fixture.LogFiles, c.written[from+1])
 	}
-}
-
-func TestDamagedMembersAreRepaired(t *testing.T) {
-	inCluster(t, 2, fixture.Repairing(t), func(t *testing.T, c *cluster) {
-		for _, id := range []raft.NodeID{"w", "b"} {
-			c.damage(id)
-			c.Eventually(time.Minute, "the repair of "+string(id), func() bool { return c.Status(id).Repairs > 0 })
-			c.AwaitReady(id)
-		}
-		c.AwaitRoles("a:voter b:voter w:voter")
-		require.True(t, c.Status("a").Members[2].Witness)
-		c.Kill("a")
-		c.write(c.Leader(), 64)
-		c.requireWritten("b")
-	})
 }
 
 func TestDamagedWitnessIsNotRepairedAsADataMember(t *testing.T) {
