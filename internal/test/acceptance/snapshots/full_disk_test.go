@@ -166,15 +166,19 @@ func TestMembersChangeWhileAllDisksAreFull(t *testing.T) {
 			var err error
 			c.Eventually(convergeTime, "the end of a full leader's handover", func() bool {
 				err = call(c.Node(c.AnyLeader()))
-				return !errors.Is(err, raft.ErrChangeInProgress) && !errors.Is(err, raft.ErrNotLeader)
+				return !errors.Is(err, raft.ErrChangeInProgress) && !errors.Is(err, raft.ErrNotLeader) &&
+					!errors.Is(err, raft.ErrOutcomeUnknown)
 			})
-			require.NoError(t, err)
+			if !errors.Is(err, raft.ErrUnknownMember) { // an earlier attempt has removed it
+				require.NoError(t, err)
+			}
 		}
 		for _, pair := range [][2]raft.NodeID{{"d", "b"}, {"e", "c"}} {
 			c.Join(pair[0])
 			change(func(n *raft.Node) error { return n.AddVoter(fixture.TimeoutContext(t), fixture.Member(pair[0])) })
 			change(func(n *raft.Node) error { return n.RemoveMember(fixture.TimeoutContext(t), pair[1]) })
 		}
+		c.AwaitRoles("a:voter d:voter e:voter")
 		c.Eventually(convergeTime, "a leader with room", func() bool {
 			leader := c.AnyLeader()
 			return leader == "d" || leader == "e"
