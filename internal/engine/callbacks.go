@@ -139,9 +139,10 @@ func calledByLibrary() bool {
 	frames := runtime.CallersFrames(calls[:runtime.Callers(1, calls)])
 	frame, more := frames.Next()
 	library := strings.TrimSuffix(frame.Function, "calledByLibrary")
+	replica := strings.TrimSuffix(library, "engine.") + "replica." // it calls jobs, views and readers of the log
 	for calling := true; more; {
 		frame, more = frames.Next()
-		if own := strings.HasPrefix(frame.Function, library); own && !calling {
+		if own := strings.HasPrefix(frame.Function, library) || strings.HasPrefix(frame.Function, replica); own && !calling {
 			return true
 		} else if !own {
 			calling = false // this one has called ProposeAsync

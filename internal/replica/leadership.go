@@ -50,8 +50,8 @@ func (r *Replica) announce(is Leadership) {
 // awaitLeader waits until it makes sense to propose again, because this node knows a leader. The leader that was just
 // tried gets its next attempt after a pause. awaitLeader returns false if ctx ends or the node stops first.
 func (r *Replica) awaitLeader(ctx context.Context, tried Leadership) bool {
-	for {
-		present, pause := r.leader.Load(), NoAlarm
+	for pause := NoAlarm; ; { // a pause outlasts the loss of that leader, so the last error says that there is none
+		present := r.leader.Load()
 		switch {
 		case present.Leader == "":
 		case present.Leadership != tried:
