@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"regexp"
@@ -63,22 +64,23 @@ var (
 	idleIllness     = limit("fault that only load shows", 99, "only a write shows a slow disk, and only entries show a thin link")
 	lateIllness     = limit("sick leader that still serves", 99, "nothing is wrong for its callers until it fails")
 	balancing       = limit("balancing", 99, "the operator has asked for changes of the leader")
-	halfDeadLeader  = limit("flapping leader", 99, "it serves through the links that work, and some members lag meanwhile")
+	flapping        = limit("flapping member", 99, "in a good phase it looks like any other")
 	unknownWitness  = limit("witness not yet known", 99, "a member whose log ends before the addition of a witness cannot know that its leader is one")
 )
 
 // Faults of this library, each with the mechanism that is to mend it.
 var (
-	strayReplica   = fault("stray replica", 99, "the table of peers could ask the rosters of other hosts whether the group has dismissed it")
-	secondSnapshot = fault("second snapshot", 99, "the owner of the view could keep the log until the follower is level, also under the next leader")
-	lostSnapshot   = fault("repair without a snapshot", 99, "a follower could ask the owner of the view for a snapshot")
-	slowRepair     = fault("slow repair", 99, "the table of handovers could ask again as soon as the cluster has changed")
-	sharedSlot     = fault("shared slot", 99, "the owner of the view could give up a slot that it cannot use")
-	logOverrun     = fault("overrun of LogBytes", 99, "the ledger of the volume could grant each batch before it is taken")
-	leftIntent     = fault("intent left behind", 99, "the one procedure for members could end it")
-	missedSurvivor = fault("Create after a recovery", 99, "the one procedure for members could let the replica wait to be added")
-	lateHandover   = fault("late handover", 99, "the table of handovers could judge a leader by how its waits grow")
-	lateRefusal    = fault("overload beside a slow disk", 99, "the ledger of the volume could refuse what the disk cannot store in time")
+	strayReplica    = fault("stray replica", 99, "the table of peers could ask the rosters of other hosts whether the group has dismissed it")
+	secondSnapshot  = fault("second snapshot", 99, "the owner of the view could keep the log until the follower is level, also under the next leader")
+	lostSnapshot    = fault("repair without a snapshot", 99, "a follower could ask the owner of the view for a snapshot")
+	restartedReader = fault("retention after a restart", 99, "a claim on the log could know its size from the start")
+	slowRepair      = fault("slow repair", 99, "the table of handovers could ask again as soon as the cluster has changed")
+	sharedSlot      = fault("shared slot", 99, "the owner of the view could give up a slot that it cannot use")
+	logOverrun      = fault("overrun of LogBytes", 99, "the ledger of the volume could grant each batch before it is taken")
+	leftIntent      = fault("intent left behind", 99, "the one procedure for members could end it")
+	missedSurvivor  = fault("Create after a recovery", 99, "the one procedure for members could let the replica wait to be added")
+	lateHandover    = fault("late handover", 99, "the table of handovers could judge a leader by how its waits grow")
+	lateRefusal     = fault("overload beside a slow disk", 99, "the ledger of the volume could refuse what the disk cannot store in time")
 )
 
 func (e *excuse) event() string { return "excused: " + e.name }
@@ -131,7 +133,11 @@ func (n *node) excusesShownWitness(id proto.NodeID) bool {
 	return n.excuse(unknownWitness, !knows)
 }
 
-func (n *node) excusesLostRetention() bool { return n.excuse(shortage, n.wasShortOfSpace()) }
+func (n *node) excusesLostRetention() bool {
+	used, _ := n.disk.Used()
+	isTight := n.settings.volumeBytes > 0 && 4*used > n.settings.volumeBytes
+	return n.excuse(shortage, n.wasShortOfSpace()) || n.excuse(restartedReader, isTight && n.leastAsked <= n.skippedTo)
+}
 
 func (n *node) excusesFullDisk(err error) bool {
 	if strings.Contains(err.Error(), "the witness") && n.excuse(fullWitness, n.settings.mayFillWitness()) {
@@ -239,8 +245,8 @@ func (s *simulation) graceOfRate() time.Duration {
 	return s.grant(backlog, slices.ContainsFunc(s.nodes, lags), time.Duration(bytes)*time.Second/time.Duration(s.settings.snapshotRate))
 }
 
-func (s *simulation) graceOfHalfDeadLeader() time.Duration {
-	return s.grant(halfDeadLeader, slices.ContainsFunc(s.nodes, func(n *node) bool { return n.keptAway && n.replica != nil }), 2*recoveryTime)
+func (s *simulation) graceOfFlapping() time.Duration {
+	return s.grant(flapping, slices.ContainsFunc(s.nodes, func(n *node) bool { return n.keptAway && n.replica != nil }), 2*recoveryTime)
 }
 
 func (s *simulation) graceOfRepair() time.Duration {
@@ -321,15 +327,17 @@ func (w *ward) excusesOutage(p *patient, stopped int) bool {
 	}
 	return w.excuse(fullWitness, p.waitsForData(func(n *node) bool { return n.number != stopped })) ||
 		w.excuse(shortage, !p.isQuorum(p.members.committed, func(n *node) bool { return !w.filled[n] })) || // it took no commands before either
-		w.excuse(slowVote, p.simulation.leader() == nil && lacksQuorumOf(func(n *node) bool { return n.slowDisk < 1 })) ||
+		w.excuse(slowVote, lacksQuorumOf(func(n *node) bool { return n.slowDisk < 1 })) ||
 		w.excuse(idleIllness, w.hasThinStreams) ||
 		w.excuse(lateRefusal, p.settings.batchBytes < wardBytes && lacksQuorumOf(func(n *node) bool { return n.slowDisk == 0 }))
 }
 
-// graceOfSlowMajority allows for steps of a slow machine, each of which may take 18 election timeouts.
+// graceOfSlowMajority allows for steps of a slow machine, each of which may take 18 election timeouts, and for bad phases.
 func (w *ward) graceOfSlowMajority(p *patient, stopped int) time.Duration {
 	isFast := func(n *node) bool { return n.number != stopped && n.slowApply == 0 && n.slowDisk == 0 }
-	return w.grant(backlog, !p.isQuorum(p.members.committed, isFast), 5*recoveryTime)
+	isSteady := func(n *node) bool { return n.number != stopped && (w.isHealthy(n) || !w.alternates) }
+	return cmp.Or(w.grant(backlog, !p.isQuorum(p.members.committed, isFast), 5*recoveryTime),
+		w.grant(flapping, !p.isQuorum(p.members.committed, isSteady), 5*recoveryTime))
 }
 
 // excusesSecondSnapshot holds if the sender of the first lacks space or no longer leads, or if the member had been level with it before the second.

@@ -75,6 +75,7 @@ func (w *ward) moveAway(machine int) {
 
 // alternate begins and ends a fault again and again.
 func (w *ward) alternate(begin func() (end func())) {
+	w.alternates = true
 	longest := pick(w.random, electionTimeout/2, 2*electionTimeout, 6*electionTimeout)
 	draw := func() time.Duration { return time.Duration(w.random.Int64N(int64(longest))) }
 	var turn func()

@@ -162,6 +162,9 @@ func (n *node) rebuilds(history []sim.Applied) int {
 
 func (n *node) rebuildsFrom(disk *vfs.Memory, history []sim.Applied) int {
 	storage, dir, err := n.openStorageOn(disk, wal.Options{ReadOnly: true})
+	if n.hasFlip() && n.damage.isLate {
+		err = proto.ErrCorrupt
+	}
 	count := n.commandsIn(n.kept)
 	if err == nil {
 		if count = continued(storage, history, count); count == len(history) {

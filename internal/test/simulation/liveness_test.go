@@ -105,7 +105,7 @@ func (s *simulation) awaitConvergence(fresh string, stop func() bool) error {
 		healthy := s.healthyMembers()
 		return s.isStable() && !slices.ContainsFunc(healthy, not(hasApplied(fresh))) && !slices.ContainsFunc(healthy, (*node).hasCallers)
 	}
-	if !s.await(recoveryTime, stop, isEqual, s.graceOfRestart, s.graceOfAddresses, s.graceOfLastCopy, s.graceOfHalfDeadLeader, s.graceOfRate) {
+	if !s.await(recoveryTime, stop, isEqual, s.graceOfRestart, s.graceOfAddresses, s.graceOfLastCopy, s.graceOfFlapping, s.graceOfRate) {
 		return fmt.Errorf("liveness: the members did not converge in time: %s", s)
 	}
 	return nil

@@ -36,6 +36,7 @@ type bitFlip struct {
 	name   string
 	bit    byte
 	prefix []byte // of the file, including the changed byte
+	isLate bool   // it has hit one of the last batches, so it may look torn until the next is written
 
 	entries []proto.Entries // of a shared log, as they were before; cleaning makes it impossible to undo the flip
 }
@@ -58,6 +59,7 @@ func (m injector) Corrupt(i int, seed uint64) {
 	}
 	bit := byte(1) << random.IntN(8)
 	n.flip(name, files[name][:1+from+random.IntN(size-from)], bit)
+	n.damage.isLate = from > 0
 	n.noteDamage(what, random)
 }
 

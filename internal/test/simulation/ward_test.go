@@ -34,6 +34,7 @@ type ward struct {
 	filledAt       time.Duration  // when space was last taken from one of those
 	rollout        *illness       // the last one that spreads
 	isIll          bool
+	alternates     bool // an illness comes and goes
 	hasThinStreams bool // see [illness.isOfStreams]
 	viewed         map[*host.Tenant]*overview.Replica
 }
@@ -227,7 +228,7 @@ func (w *ward) rollOut() bool {
 }
 
 func (w *ward) cure() {
-	w.isIll, w.sick, w.hasThinStreams = false, nil, false
+	w.isIll, w.sick, w.alternates, w.hasThinStreams = false, nil, false, false
 	clear(w.filled)
 	if w.hosts != nil {
 		w.hosts.endFaults()
