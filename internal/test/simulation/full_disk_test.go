@@ -135,12 +135,13 @@ func (n *node) countRefusal(err error, kind string) {
 	}
 }
 
-// noteShortage records when more than half of the node's volume is used, or a third of its host's LogBytes is used or wanted.
+// noteShortage records when over a third of the node's volume, or of its host's LogBytes, is used or wanted. A byte of a command
+// needs room in the log and in two snapshots.
 func (n *node) noteShortage() {
 	isShort := false
 	if n.settings.volumeBytes > 0 {
 		used, _ := n.disk.Used()
-		isShort = 2*(n.disk.Space("data").Total-used) < n.settings.volumeBytes
+		isShort = 3*(n.disk.Space("data").Total-used) < 2*n.settings.volumeBytes
 	}
 	if n.host != nil && !isShort {
 		_, live := n.host.shared.Log().LiveBytes(0)

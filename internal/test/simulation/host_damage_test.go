@@ -192,8 +192,7 @@ func (m *hostMachine) startOnDamagedRecords(flip func(*vfs.Memory)) {
 		return
 	}
 	m.tryStartOnDamagedHeads(s)
-	trial, err := host.Open(s, trialEnv{hostEnv{m}})
-	if err != nil {
+	if _, err := host.Open(s, trialEnv{hostEnv{m}}); err != nil {
 		m.requireRefusal(s, "damaged records that no repair can replace", store.IsDamage)
 		return
 	}
@@ -201,8 +200,7 @@ func (m *hostMachine) startOnDamagedRecords(flip func(*vfs.Memory)) {
 	m.wipe()
 	m.mount(image)
 	for i, n := range m.replicas {
-		n.kept, n.lastWriteUnknown = image.replicas[i].kept, true
-		n.adoptRecords(trial)
+		n.kept = image.replicas[i].kept
 	}
 	m.hadBadRecords = true
 	m.note("hosts started on damaged records", "")
@@ -244,7 +242,7 @@ func (m *hostMachine) tryStartOnDamagedHeads(s host.Settings) {
 func (n *node) adoptRecords(h *host.Host) {
 	var found proto.HardState
 	_ = proto.UnmarshalHardState(&found, h.Log().Contents(uint64(n.group)).State) // no state: no incarnation
-	n.isOutdated = h.Tenant(n.group) != nil
+	n.lastWriteUnknown, n.isOutdated = true, h.Tenant(n.group) != nil
 	if found.Incarnation == n.durable.Incarnation && n.isOutdated == (found.Incarnation > 0) && n.hasTombstone == h.HasDeleted(n.group) {
 		n.formerDisks = nil
 		return

@@ -147,7 +147,9 @@ func (m *hostMachine) start() {
 	shared.Budgets.Lacking.Add(m.sizes.othersLacking)
 	m.note("hosts started", "")
 	for _, n := range m.replicas {
-		n.leavesFiles = false
+		if n.leavesFiles = false; shared.DamageAtStart != nil {
+			n.adoptRecords(shared)
+		}
 		n.reload()
 	}
 	m.checkDirectories()

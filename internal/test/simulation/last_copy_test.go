@@ -250,7 +250,9 @@ func continued(log store.Storage, history []sim.Applied, count int) int {
 			break
 		}
 		var entries proto.Entries
-		entries, err = log.Entries(next, state.Last, 1<<10)
+		if entries, err = log.Entries(next, state.Last, 1<<10); err != nil { // a later entry may be damaged
+			entries, err = log.Entries(next, next, 1)
+		}
 		for e := range entries.All() {
 			if count < len(history) && uint64(e.Index) == history[count].Index {
 				if !bytes.Contains(e.Data, []byte(history[count].Command)) {
