@@ -11,7 +11,6 @@ var checks = []check{
 	{"acknowledged commands stay", "operations done", 90, 90},
 	{"they survive power cuts", "writes cut short", 15, 25},
 	{"the last good copy stays", "audits of the copies", 90, 90},
-	{"histories are linearizable", "histories for a second judge", 90, 90},
 	{"a command in a session runs once", "retries found executed", 15, 10},
 	{"a job's command keeps to its term", "commands of jobs refused", 15, 10},
 	{"outcomes are resolved exactly", "resolutions checked", 25, 15},

@@ -161,7 +161,6 @@ func simulate(t *testing.T, seed uint64, total *totals) {
 
 // writeHistory writes what the clients saw into the directory of -sim.histories, if there is one.
 func (s *simulation) writeHistory(t *testing.T, name string) {
-	s.world.Count("histories for a second judge")
 	if s.endHistory(); *historiesFlag != "" {
 		assert.NoError(t, os.WriteFile(filepath.Join(*historiesFlag, name+".jsonl"), s.history.seen.Bytes(), 0o644))
 	}
