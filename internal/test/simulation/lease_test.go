@@ -42,7 +42,7 @@ func (n *node) tryReplacedLeaders() {
 		}
 		old.triedIn = n.driver.Term()
 		old.later(0, func() {
-			old.readRegister(-1, fmt.Sprintf("%s.%d get k0", old.id, n.world.Events()), proto.ReadOptions{}, clientTimeout, func() {})
+			old.readRegister(-1, fmt.Sprintf("%s.%d get k0", old.id, n.world.Events()), proto.ReadOptions{Level: old.settings.levels[0]}, clientTimeout, func() {})
 			if !n.settings.exceedsDrift {
 				n.world.Count("leases of replaced leaders tried")
 			}
@@ -57,7 +57,7 @@ func (w *ward) checkLease() error {
 	if old == nil || !g.settings.leases || !g.isQuorum(g.members.committed, func(n *node) bool { return n != old }) {
 		return nil
 	}
-	old.readRegister(-1, fmt.Sprintf("%s.%d get k0", old.id, w.world.Events()), proto.ReadOptions{}, clientTimeout, func() {})
+	old.readRegister(-1, fmt.Sprintf("%s.%d get k0", old.id, w.world.Events()), proto.ReadOptions{Level: old.settings.levels[0]}, clientTimeout, func() {})
 	w.pass(old.upTo(2 * heartbeatInterval))
 	committed := g.committed()
 	w.eachOn(old.number, func(n *node) { n.freeze(true) })
