@@ -161,7 +161,7 @@ func simulate(t *testing.T, seed uint64, total *totals) {
 
 // writeHistory writes what the clients saw into the directory of -sim.histories, if there is one.
 func (s *simulation) writeHistory(t *testing.T, name string) {
-	if s.endHistory(); *historiesFlag != "" {
+	if s.endHistory(); *historiesFlag != "" && s.history.seen.Len() > 0 { // a restore may come before any call
 		assert.NoError(t, os.WriteFile(filepath.Join(*historiesFlag, name+".jsonl"), s.history.seen.Bytes(), 0o644))
 	}
 }
