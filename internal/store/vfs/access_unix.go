@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"syscall"
 )
 
@@ -26,6 +27,11 @@ type sharing struct {
 // has not chosen a group, unless it has the setgid bit. Kubernetes sets that bit on the volumes of an fsGroup.
 func sharingAround(name string) sharing {
 	dir := filepath.Dir(name)
+	for key := range unfinishedDirs.Range {
+		if made := key.(*unfinishedDir); made.name == dir {
+			return made.sharing
+		}
+	}
 	info, err := os.Stat(dir)
 	if err != nil {
 		return sharing{}
@@ -88,16 +94,31 @@ func setAccess(file *os.File, isNew bool) {
 	}
 }
 
+// unfinishedDir is a directory that may exist, and lack its group or its mode. Another goroutine may already create something in it.
+type unfinishedDir struct {
+	name    string
+	sharing sharing
+}
+
+// unfinishedDirs has an *unfinishedDir as the key for each call of [makeDir] that shares one.
+var unfinishedDirs sync.Map
+
 // makeDir creates one directory.
 func makeDir(dir string) error {
 	s := sharingAround(dir)
 	if s.mode != 0 && s.mode&fs.ModeSetgid == 0 && lockedDirAbove(dir) == "" {
 		s = sharing{}
 	}
+	if s.mode == 0 {
+		return os.Mkdir(dir, privateDir)
+	}
 	if s.mode&fs.ModeSetgid != 0 && !isInGroup(s.group) { // it inherits the group, and a chmod would clear the bit that passes that on
 		return os.Mkdir(dir, privateDir|s.mode.Perm())
 	}
-	if err := os.Mkdir(dir, privateDir); err != nil || s.mode == 0 {
+	unfinished := &unfinishedDir{dir, s}
+	unfinishedDirs.Store(unfinished, nil)
+	defer unfinishedDirs.Delete(unfinished)
+	if err := os.Mkdir(dir, privateDir); err != nil {
 		return err
 	}
 	// Not by name, because a member of the group may have put a link in its place.

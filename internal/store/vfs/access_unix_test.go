@@ -7,9 +7,12 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
+	"sync"
 	"syscall"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -79,6 +82,29 @@ func TestOnlyTheOwnerAndAChosenGroupGetAccess(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// Nodes that start together may all find the parent of their directories missing.
+func TestGroupGetsAccessBelowADirectoryThatIsJustBeingMade(t *testing.T) {
+	const shared = 0o770 | fs.ModeSetgid
+	root := t.TempDir()
+	require.NoError(t, os.Chmod(root, shared))
+	for round := range 300 {
+		var makers sync.WaitGroup
+		for _, node := range []string{"a", "b", "c", "d"} {
+			makers.Go(func() {
+				parent := filepath.Join(root, strconv.Itoa(round))
+				dir := filepath.Join(parent, node)
+				if err := makeDir(parent); !errors.Is(err, fs.ErrExist) {
+					assert.NoError(t, err)
+				}
+				assert.NoError(t, makeDir(dir))
+				mode, _ := accessOf(t, dir)
+				assert.Equal(t, shared, mode)
+			})
+		}
+		makers.Wait()
 	}
 }
 
