@@ -117,7 +117,7 @@ func (p *RequestRepair) pause(m *StepContext, err error) Action {
 		return m.pause(m.ElectionTimeout)
 	}
 	p.attempts++
-	return m.pause(m.ElectionTimeout << min(p.attempts/2, 7))
+	return m.pause(m.ElectionTimeout << min(p.attempts/2, 3))
 }
 
 // ticket returns the ticket in a leader's answer.

@@ -37,3 +37,16 @@ func TestDamagedLeaderStopsResigningOnceTheBytesAreReplaced(t *testing.T) {
 		})
 	}
 }
+
+// Nothing tells a node that the cause of a refusal has ended.
+func TestRefusedRepairAsksAgainSoon(t *testing.T) {
+	p := new(RequestRepair)
+	m := &StepContext{Settings: &Settings{ElectionTimeout: time.Second}}
+	m.Damage, m.Result.Err = proto.ErrCorrupt, proto.ErrNotAccepted
+	for range 100 {
+		require.Equal(t, Pause{}, p.Step(m))
+		require.LessOrEqual(t, m.Alarm-m.Now, 8*time.Second)
+		m.Now = m.Alarm
+	}
+	require.Greater(t, m.Now, 100*time.Second)
+}

@@ -74,7 +74,6 @@ var (
 	secondSnapshot  = fault("second snapshot", 0.1, "the owner of the view could keep the log until the follower is level, also under the next leader")
 	lostSnapshot    = fault("repair without a snapshot", 0.1, "a follower could ask the owner of the view for a snapshot")
 	restartedReader = fault("retention after a restart", 0.1, "a claim on the log could know its size from the start")
-	slowRepair      = fault("slow repair", 0.1, "the table of handovers could ask again as soon as the cluster has changed")
 	sharedSlot      = fault("shared slot", 1, "the owner of the view could give up a slot that it cannot use")
 	logOverrun      = fault("overrun of LogBytes", 2, "the ledger of the volume could grant each batch before it is taken")
 	leftIntent      = fault("intent left behind", 0.1, "the one procedure for members could end it")
@@ -247,10 +246,6 @@ func (s *simulation) graceOfRate() time.Duration {
 
 func (s *simulation) graceOfFlapping() time.Duration {
 	return s.grant(flapping, slices.ContainsFunc(s.nodes, func(n *node) bool { return n.keptAway && n.replica != nil }), 2*recoveryTime)
-}
-
-func (s *simulation) graceOfRepair() time.Duration {
-	return s.grant(slowRepair, slices.ContainsFunc(s.nodes, (*node).needsRepair), 400*electionTimeout) // a node pauses for up to 128
 }
 
 // graceOfWitnessPlace has an operator do what the refusal of a witness advises.

@@ -204,7 +204,7 @@ func (s *simulation) awaitReturns(stop func() bool) error {
 		slot := leader.driver.Configuration().Slot(n.id)
 		return slot.IsMember() && (n.driver == nil || n.isOutdated || slot.Incarnation != n.durable.Incarnation)
 	}
-	if !s.await(2*recoveryTime, stop, func() bool { return !slices.ContainsFunc(s.nodes, isMissing) }, s.graceOfAddresses, s.graceOfRepair) {
+	if !s.await(2*recoveryTime, stop, func() bool { return !slices.ContainsFunc(s.nodes, isMissing) }, s.graceOfAddresses) {
 		return fmt.Errorf("liveness: a member does not return: %s", s)
 	}
 	return nil
