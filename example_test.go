@@ -7,14 +7,13 @@ import (
 	"fmt"
 	"io"
 	"log"
-	"math/rand/v2"
-	"net"
 	"os"
 	"strconv"
 	"sync"
 	"time"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // counter is the state that the cluster replicates: a sum. Every member ends
@@ -249,33 +248,7 @@ func ExampleConfig_restart() {
 }
 
 // freeAddresses returns addresses of this machine that nothing listens on.
-// Their ports lie below those that outgoing connections are given.
-func freeAddresses(ids ...raft.NodeID) map[raft.NodeID]string {
-	addresses := map[raft.NodeID]string{}
-	for range 1000 {
-		port := 20000 + rand.IntN(10000)
-		for _, id := range ids {
-			addresses[id] = fmt.Sprintf("127.0.0.1:%d", port)
-			port++
-		}
-		if free(addresses) {
-			return addresses
-		}
-	}
-	log.Fatal("no free ports")
-	return nil
-}
-
-func free(addresses map[raft.NodeID]string) bool {
-	for _, address := range addresses {
-		listener, err := net.Listen("tcp", address)
-		if err != nil {
-			return false
-		}
-		listener.Close()
-	}
-	return true
-}
+var freeAddresses = testenv.FreeAddresses[raft.NodeID]
 
 // A cluster of one member: it leads as soon as it runs.
 func ExampleNode() {

@@ -5,10 +5,8 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -18,6 +16,7 @@ import (
 	"go.uber.org/zap/zaptest"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // testCluster is three replicas with HTTP on loopback, whose nodes talk in memory.
@@ -139,25 +138,16 @@ func (s *safeBuffer) String() string {
 
 // freePeers returns a value for -peers with unused ports.
 func freePeers(t *testing.T) string {
-	a := freeAddresses(t, 6)
+	a := freeAddresses(6)
 	return fmt.Sprintf("a=%s=%s,b=%s=%s,c=%s=%s", a[0], a[1], a[2], a[3], a[4], a[5])
 }
 
 // lastPort selects the latest port that was handed out, from 10000 to 14999. Tests of other packages may run
 // at the same time, and use ports from 15000.
-var lastPort atomic.Int64
 
-func init() { lastPort.Store(rand.Int64N(5000)) }
-
-// freeAddresses returns addresses with unused ports, which no other test of this process gets. The ports lie
-// below the ephemeral range.
-func freeAddresses(t *testing.T, n int) (addresses []string) {
-	for len(addresses) < n {
-		address := fmt.Sprintf("127.0.0.1:%d", 10000+lastPort.Add(1)%5000)
-		if probe, err := net.Listen("tcp", address); err == nil {
-			require.NoError(t, probe.Close())
-			addresses = append(addresses, address)
-		}
+func freeAddresses(n int) (addresses []string) {
+	for range n {
+		addresses = append(addresses, testenv.FreeAddresses("any")["any"])
 	}
 	return addresses
 }

@@ -50,7 +50,7 @@ func members(address string) (m membership, err error) {
 // TestReadmeChangesTheMembers runs the commands of README.md on free ports, with one call of serve for each node.
 func TestReadmeChangesTheMembers(t *testing.T) {
 	t.Parallel()
-	addresses := freeAddresses(t, 8)
+	addresses := freeAddresses(8)
 	var replace []string
 	for i := range 4 {
 		replace = append(replace, fmt.Sprint("127.0.0.1:500", i+1), addresses[2*i], fmt.Sprint("127.0.0.1:800", i+1), addresses[2*i+1])

@@ -23,7 +23,7 @@ func TestWitnessNeedsJoin(t *testing.T) {
 
 func TestWitnessRedirectsClients(t *testing.T) {
 	t.Parallel()
-	addresses := freeAddresses(t, 4)
+	addresses := freeAddresses(4)
 	peers := fmt.Sprintf("a=%s=%s", addresses[0], addresses[1])
 	start := func(args ...string) member {
 		o, err := parseFlags(append(args, "-peers", peers, "-data", t.TempDir()), io.Discard)

@@ -45,7 +45,7 @@ func TestOnlyTheLastGroupConfirmsTheNumber(t *testing.T) {
 func TestHostWithAnotherNumberOfGroupsLosesNoWrite(t *testing.T) {
 	testenv.FullOnly(t, "takes ten seconds of real time")
 	const groups = 4
-	dir, at := testenv.TempDir(t), testenv.FreeAddresses(t, "a", "b", "c", "a-http", "b-http", "c-http")
+	dir, at := testenv.TempDir(t), testenv.FreeAddresses("a", "b", "c", "a-http", "b-http", "c-http")
 	start := func(id raft.NodeID, groups int) *server {
 		s, err := listen(settings{
 			id: id, founders: map[raft.NodeID]string{"a": at["a"], "b": at["b"], "c": at["c"]}, raftAddress: at[string(id)], httpAddress: at[string(id)+"-http"],

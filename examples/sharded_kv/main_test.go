@@ -39,7 +39,7 @@ func TestFourthHostTakesItsShareUnderLoad(t *testing.T) {
 }
 
 func TestOneHostServesAllKeys(t *testing.T) {
-	at := testenv.FreeAddresses(t, "raft", "http")
+	at := testenv.FreeAddresses("raft", "http")
 	ctx, stop := context.WithCancel(t.Context())
 	args, ended := []string{"-id", "a", "-founders", "a=" + at["raft"], "-http", at["http"], "-dir", testenv.TempDir(t)}, make(chan error, 1)
 	go func() { ended <- run(ctx, args, io.Discard, io.Discard) }()

@@ -4,11 +4,9 @@ import (
 	"bytes"
 	"context"
 	"flag"
-	"math/rand/v2"
 	"net"
 	"os"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -34,7 +32,7 @@ func TestMain(m *testing.M) {
 // TestTour runs the program with -once. The program starts before the test turns parallel, because a
 // starting process briefly holds the sockets that other tests have closed.
 func TestTour(t *testing.T) {
-	_, port, err := net.SplitHostPort(freeAddresses(t)["node1"])
+	_, port, err := net.SplitHostPort(freeAddresses()["node1"])
 	require.NoError(t, err)
 	program := process.Self(t, "run main", "-once", "-base-port", port)
 	dir := t.TempDir() // a killed program leaves its data behind
@@ -68,7 +66,7 @@ func TestRunsUntilItIsStopped(t *testing.T) {
 	out := &watchedBuffer{want: []byte("deposit 70 coins"), found: cancel}
 	time.AfterFunc(20*time.Second, cancel)
 	p := plan{noTour: !testenv.Full(), pause: 10 * time.Millisecond}
-	require.NoError(t, run(ctx, freeAddresses(t), p, out), "%s", &out.Buffer)
+	require.NoError(t, run(ctx, freeAddresses(), p, out), "%s", &out.Buffer)
 	require.Contains(t, out.String(), "deposit 70 coins")
 	require.Contains(t, out.String(), "All nodes have stopped")
 }
@@ -93,7 +91,7 @@ func TestInterruptedTourIsAFailure(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	out := &watchedBuffer{want: []byte("Now the leader"), found: cancel}
-	require.ErrorContains(t, run(ctx, freeAddresses(t), plan{once: true}, out), "interrupted before the end")
+	require.ErrorContains(t, run(ctx, freeAddresses(), plan{once: true}, out), "interrupted before the end")
 }
 
 // The program also removes its data if it is interrupted, or cannot start. TestTour covers the normal end.
@@ -103,8 +101,8 @@ func TestLeavesNothingBehind(t *testing.T) {
 	t.Setenv("TMP", dir) // on Windows
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
-	require.NoError(t, run(ended, freeAddresses(t), plan{}, new(bytes.Buffer)))
-	peers := freeAddresses(t)
+	require.NoError(t, run(ended, freeAddresses(), plan{}, new(bytes.Buffer)))
+	peers := freeAddresses()
 	taken, err := net.Listen("tcp", peers["node2"])
 	require.NoError(t, err)
 	defer taken.Close()
@@ -114,30 +112,6 @@ func TestLeavesNothingBehind(t *testing.T) {
 	require.Empty(t, left)
 }
 
-// Parallel tests get different ports, also while a node is stopped.
-var (
-	firstPort  = rand.IntN(4990)
-	portsTaken atomic.Int32
-)
-
-// freeAddresses returns three unused addresses. Their ports lie below the ephemeral range and apart from
-// those of other packages' tests, so no other test gets one by chance.
-func freeAddresses(t *testing.T) map[raft.NodeID]string {
-	for range 100 {
-		peers := addresses(15000 + (firstPort+int(portsTaken.Add(3)))%4990)
-		free := true
-		for _, address := range peers {
-			l, err := net.Listen("tcp", address)
-			if err != nil {
-				free = false
-				break
-			}
-			l.Close()
-		}
-		if free {
-			return peers
-		}
-	}
-	t.Fatal("no free ports")
-	return nil
+func freeAddresses() map[raft.NodeID]string {
+	return testenv.FreeAddresses[raft.NodeID]("node1", "node2", "node3")
 }

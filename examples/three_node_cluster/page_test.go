@@ -28,7 +28,7 @@ type visitor struct {
 
 func visit(t *testing.T) visitor {
 	t.Parallel()
-	c := newCluster(freeAddresses(t), t.TempDir(), newLogger(zapcore.AddSync(io.Discard)))
+	c := newCluster(freeAddresses(), t.TempDir(), newLogger(zapcore.AddSync(io.Discard)))
 	b := newButtons(c, func() {})
 	b.enable()
 	c.options = admin.Options{AllowChanges: true, Actions: b.actions()}

@@ -359,7 +359,7 @@ func TestRestoreOfALargeState(t *testing.T) {
 }
 
 func restoreLargeState(t *testing.T, size int64, ids []raft.NodeID) {
-	c := &transfer{Loopback: &fixture.Loopback[*generated]{T: t, Dir: t.TempDir(), IDs: ids, Peers: testenv.FreeAddresses[raft.NodeID](t, ids...), Timeout: time.Second}}
+	c := &transfer{Loopback: &fixture.Loopback[*generated]{T: t, Dir: t.TempDir(), IDs: ids, Peers: testenv.FreeAddresses(ids...), Timeout: time.Second}}
 	c.Prepare = func(*raft.Config) *generated { return &generated{size: size} }
 	for _, id := range ids {
 		c.Start(id)
