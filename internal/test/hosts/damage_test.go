@@ -75,7 +75,11 @@ func TestFailedSyncStopsTheHostAndAllItsNodes(t *testing.T) {
 		f.machines["a"].disk.Inject(vfs.Nth(vfs.OpSync, 1, vfs.ErrIO))
 		_, err := leader.Propose(t.Context(), []byte("second"))
 		require.NoError(t, err)
-		<-f.host("a").Done()
+		select {
+		case <-f.host("a").Done():
+		case <-time.After(convergeTime):
+			t.Fatal("the host goes on")
+		}
 		require.ErrorIs(t, f.host("a").Err(), vfs.ErrIO)
 		for _, group := range groups {
 			require.ErrorIs(t, f.node("a", group).Err(), vfs.ErrIO)

@@ -130,3 +130,24 @@ func TestCommandThatWaitsOnALeaderWhichDivergesGetsNoResult(t *testing.T) {
 		require.ErrorIs(t, err, raft.ErrDiverged)
 	})
 }
+
+// The lease ends by itself once a successor is asked to campaign. Here none is, because the followers lack the last entries.
+func TestDivergedLeaderReadsNothingByItsLease(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCompared(t, 3, func(config *raft.Config) { config.LeaseReads = true })
+		c.Network.Delay("", "", fixture.Heartbeat/4, fixture.Heartbeat/4)
+		_, err := c.Members["a"].Machine.Apply([]byte(fixture.Flaw))
+		require.NoError(t, err)
+		mark := c.Status("a").LastIndex + 1
+		c.Eventually(2*fixture.CompareEvery, "a comparison", func() bool { return c.Status("a").LastIndex == mark })
+		c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+			_, hasEntries := message.(*raft.AppendEntries)
+			return raft.Verdict{Drop: hasEntries}
+		})
+		c.ProposeLater(t.Context(), "a", "on no follower")
+		c.Eventually(fixture.ElectionTimeout, "the finding", func() bool { return c.Differs("a") })
+		_, err = c.Node("a").ReadIndex(fixture.TimeoutContext(t))
+		require.ErrorIs(t, err, raft.ErrDiverged)
+	})
+}

@@ -163,7 +163,7 @@ func TestSlowReaderDelaysNothingAndIsToldOfTheGap(t *testing.T) {
 		c.Propose("a", "first")
 		var errs []error
 		for _, err := range c.Node("a").Commands(t.Context(), 1) {
-			if errs = append(errs, err); err != nil {
+			if errs = append(errs, err); len(errs) == 2 {
 				break
 			}
 			began, before := time.Now(), heap()

@@ -202,7 +202,7 @@ func TestDataMemberRefusesAStubAndWitnessAState(t *testing.T) {
 		stub.Header, state.Header = state.Header, stub.Header
 		damaged.Data = slices.Clone(damaged.Data[:len(damaged.Data)-3])
 		for _, r := range []*raft.InstallSnapshot{&stub, &state, &damaged} {
-			_, err := c.Node(r.To).HandleSnapshot(t.Context(), r)
+			_, err := c.Node(r.To).HandleSnapshot(fixture.TimeoutContext(t), r)
 			require.ErrorIs(t, err, raft.ErrInvalidMessage)
 			require.Less(t, c.Status(r.To).LastIndex, r.LastIndex)
 		}
