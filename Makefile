@@ -66,7 +66,7 @@ in_each = for dir in $(1); do echo "in $$dir"; (cd "$$dir" && $(2)) || exit; don
 all_but = $(filter-out $(shell $(GO) list -e $(1)),$(shell $(GO) list -e ./...))
 
 .PHONY: $(QUICK) $(LONG) all verify long fix build need-cc need-programs race-full simcover simulation-nodes simulation-hosts \
-	bench bench-peers mutants mutants-quick
+	bench bench-peers mutants
 
 # Tests with deadlines fail on a machine that other checks keep busy.
 .NOTPARALLEL:
@@ -217,13 +217,9 @@ simulation-nodes:
 simulation-hosts:
 	$(ONE_TEST) TestHostSimulation $(SIMULATION) -sim.first=$(FIRST_SEED) -sim.seeds=$(HOST_RUNS) -timeout $$((1200 + $(HOST_RUNS)))s
 
-# Whether the tests notice mistakes: one after another is made in a copy.
+# Whether the tests notice mistakes.
 mutants:
 	$(GO) run ./internal/test/mutants -run '$(MUTANTS)'
-
-# Whether the tests of verify notice 36 of 40.
-mutants-quick:
-	$(GO) run ./internal/test/mutants -run '$(MUTANTS)' -quick -sample 40
 
 bench:
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem ./...

@@ -15,7 +15,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [mutants, mutants-quick, race-full]
+        target: [mutants, race-full]
     steps:
       - uses: actions/checkout@v6
         with:

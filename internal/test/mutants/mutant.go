@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -17,7 +16,7 @@ import (
 // internal/test/scenarios.md. An entry is
 //
 //	name: what goes wrong.
-//	SCENARIO: the test that catches it, or several with "and" between them, or "survives, since" and why no test can catch it
+//	SCENARIO: the test that catches it, or several with "and" between them
 //	file.go: the function
 //	- a line of it
 //	+ the line that replaces it
@@ -31,17 +30,15 @@ type mutant struct {
 	name        string
 	breaks      string // what goes wrong
 	scenario    string // an id of internal/test/scenarios.md, or a section of the thesis
-	test        string // a test that catches it; empty if none does
-	survives    string // why no test can catch it; empty if one must
+	test        string // a test that catches it
 	testPackage string // the package of that test
 
 	file          string // the file to change
-	function      string // the function or Type.method to change; empty for the whole file
+	function      string // the function or Type.method to change
 	before, after []string
 }
 
-// readMutants reads all mutants of a module. Survivors come first, because they run all
-// tests and take longest. The others are sorted by scenario.
+// readMutants reads all mutants of a module.
 func readMutants(root string) ([]mutant, error) {
 	names, err := filepath.Glob(filepath.Join(root, directory, "*.txt"))
 	if err != nil {
@@ -74,13 +71,8 @@ func readMutants(root string) ([]mutant, error) {
 			}
 		}
 	}
-	slices.SortStableFunc(all, func(a, b mutant) int {
-		return cmp.Or(-cmp.Compare(a.survives, b.survives), cmp.Compare(a.scenario, b.scenario))
-	})
 	return all, nil
 }
-
-const survives = "survives, since "
 
 // parseMutant reads an entry.
 func parseMutant(entry string) (m mutant, err error) {
@@ -88,25 +80,12 @@ func parseMutant(entry string) (m mutant, err error) {
 	if len(lines) < 4 {
 		return m, errors.New("there are fewer than four lines")
 	}
-	var known, place [2]string
-	for i, pair := range []*[2]string{{}, &known, &place} {
-		key, value, ok := strings.Cut(lines[i], ": ")
-		if i == 2 && !ok {
-			key, ok = strings.CutSuffix(lines[i], ":")
-		}
-		if !ok || key == "" || value == "" && i < 2 {
+	for i, fields := range [][2]*string{{&m.name, &m.breaks}, {&m.scenario, &m.test}, {&m.file, &m.function}} {
+		key, value, _ := strings.Cut(lines[i], ": ")
+		if key == "" || value == "" {
 			return m, fmt.Errorf("line %q is not a name, a colon and a text", lines[i])
 		}
-		*pair = [2]string{key, value}
-		if i == 0 {
-			m.name, m.breaks = key, value
-		}
-	}
-	m.scenario, m.file, m.function = known[0], place[0], place[1]
-	if why, is := strings.CutPrefix(known[1], survives); is {
-		m.survives = why
-	} else {
-		m.test = known[1]
+		*fields[0], *fields[1] = key, value
 	}
 	for _, line := range lines[3:] {
 		switch sign, text, _ := strings.Cut(line, " "); sign {
@@ -124,13 +103,9 @@ func parseMutant(entry string) (m mutant, err error) {
 	return m, nil
 }
 
-// apply returns the content of the file with the mutation applied.
-func (m mutant) apply(content string) (string, error) {
-	start, end, err := m.bounds(content)
-	if err != nil {
-		return "", err
-	}
-	lines := strings.Split(content[start:end], "\n")
+// apply returns the body of the function with the mistake.
+func (m mutant) apply(body string) (string, error) {
+	lines := strings.Split("{\n"+strings.Trim(body[1:len(body)-1], "\n")+"\n}", "\n") // also if it has only one
 	found := -1
 	for i := range len(lines) - len(m.before) + 1 {
 		if !slices.EqualFunc(lines[i:i+len(m.before)], m.before, func(line, want string) bool { return strings.TrimSpace(line) == want }) {
@@ -145,30 +120,10 @@ func (m mutant) apply(content string) (string, error) {
 		return "", fmt.Errorf("%s: %s does not have the lines", m.name, m.place())
 	}
 	lines = slices.Replace(lines, found, found+len(m.before), m.after...)
-	return content[:start] + strings.Join(lines, "\n") + content[end:], nil
+	return strings.Join(lines, "\n"), nil
 }
 
-func (m mutant) place() string { return strings.TrimSpace(m.function + " in " + m.file) }
-
-// bounds returns the byte range of the function in content.
-func (m mutant) bounds(content string) (start, end int, err error) {
-	if m.function == "" {
-		return 0, len(content), nil
-	}
-	head := regexp.QuoteMeta(m.function)
-	if receiver, method, is := strings.Cut(m.function, "."); is {
-		head = fmt.Sprintf(`\((?:\w+ )?\*?%s(?:\[.*?\])?\) %s`, regexp.QuoteMeta(receiver), regexp.QuoteMeta(method))
-	}
-	at := regexp.MustCompile(`\nfunc ` + head + `[\[(]`).FindStringIndex(content)
-	if at == nil {
-		return 0, 0, fmt.Errorf("%s: there is no function %s", m.name, m.place())
-	}
-	end = len(content)
-	if next := strings.Index(content[at[1]:], "\nfunc "); next >= 0 {
-		end = at[1] + next
-	}
-	return at[0], end, nil
-}
+func (m mutant) place() string { return m.function + " in " + m.file }
 
 // testIndex maps each test to the directories that declare it.
 type testIndex map[string][]string
@@ -204,8 +159,6 @@ func (index testIndex) packageOf(m mutant) (string, error) {
 		test = m.test
 	}
 	switch dirs := index[test]; {
-	case m.test == "":
-		return "", nil
 	case len(dirs) == 0:
 		return "", fmt.Errorf("%s: there is no test %s", m.name, m.test)
 	case slices.Contains(dirs, path.Dir(m.file)):
