@@ -256,7 +256,8 @@ type Config struct {
 
 	// SnapshotRate bounds how fast a follower that lags far behind is brought up to date, in bytes per second. It
 	// applies to snapshots, and to entries that must be read from storage. Such entries are sent at this rate plus
-	// the rate at which the log grows, and a snapshot at least as fast as the log grows. Default 32 MiB.
+	// the rate at which the log grows, and a snapshot at least as fast as the log grows. It does not apply to a follower
+	// that the majority needs. Default 32 MiB.
 	SnapshotRate int
 
 	// MaxSessions bounds the number of client sessions. When one more is opened, the least recently used session

@@ -121,14 +121,14 @@ func (c *Core) readChunks(now time.Duration, p *Progress) {
 
 // sendChunks sends what was read, as far as the window and the rate allow.
 func (c *Core) sendChunks(now time.Duration, p *Progress) {
-	for t := p.transfer; c.hasChunkFor(p) && now >= c.due(p); {
+	for t := p.transfer; c.hasChunkFor(p) && !c.waitsForRate(now, p); {
 		k := t.take(now, t.firstUnsent(), c.chunkBytes(p))
 		k.timeout = c.ackTimeout(p, len(k.data))
 		c.sendWithin(k.timeout, p.id, &proto.InstallSnapshot{
 			Header: c.Header(p.id, p.incarnation), Term: c.currentTerm, LastIndex: t.id.Index, LastTerm: t.id.Term,
 			Transfer: t.number, Size: t.size, Offset: k.offset, Data: k.data,
 		})
-		if !c.isOutrun(t) {
+		if !c.isOutrun(t) && c.majorityIsAhead(now, p) { // a debt would stall the transfer later
 			t.pace.spend(now, len(k.data), 0, c.conditions.CatchUpRate, c.arrearsOfRate(p))
 		}
 		t.moved += uint64(len(k.data))
@@ -148,7 +148,7 @@ func (c *Core) hasChunkFor(p *Progress) bool {
 
 // IsRateLimited reports whether only the rate holds back the next chunk for a follower.
 func (c *Core) IsRateLimited(now time.Duration, p *Progress) bool {
-	return c.hasChunkFor(p) && now < c.due(p)
+	return c.hasChunkFor(p) && c.waitsForRate(now, p)
 }
 
 // isOutrun reports whether the log has grown by more than a transfer has sent. The rate does not hold it back then,

@@ -51,8 +51,8 @@ func (c *Core) openingFor(now time.Duration, p *Progress) opening {
 		return o
 	}
 	o.bytes = min(o.bytes, cmp.Or(p.limit.Bytes, math.MaxInt))
-	if due := c.due(p); now < due && c.majorityIsAhead(now, p) {
-		o.from, o.isPaced = due, true
+	if c.waitsForRate(now, p) {
+		o.from, o.isPaced = c.due(p), true
 	}
 	return o
 }
@@ -143,6 +143,11 @@ func (c *Core) due(p *Progress) time.Duration {
 	default:
 		return t.pace.due(0, c.conditions.CatchUpRate)
 	}
+}
+
+// waitsForRate reports whether the rate holds back a follower's snapshot or entries. It never does while commits need that follower.
+func (c *Core) waitsForRate(now time.Duration, p *Progress) bool {
+	return now < c.due(p) && c.majorityIsAhead(now, p)
 }
 
 // majorityIsAhead reports whether a majority in contact has more of the log than a follower. In

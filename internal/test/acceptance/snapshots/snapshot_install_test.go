@@ -186,6 +186,20 @@ func TestSnapshotIsNeverAheadOfItsRate(t *testing.T) {
 	})
 }
 
+func TestSnapshotThatTheMajorityNeedsIgnoresTheRate(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, leader, other, behind := startBehind(t, 2<<20, func(config *raft.Config) { config.SnapshotRate = 1 << 10 })
+		sent := chunksTo(c, behind)
+		c.Start(behind)
+		c.Eventually(convergeTime, "the first bytes", func() bool { return sent.Load() > 0 })
+		c.Kill(other)
+		began := time.Now()
+		c.Propose(leader, "needs both")
+		require.Less(t, time.Since(began), 2*electionTimeout)
+	})
+}
+
 // The leader retains the entries after a snapshot while it sends it. The follower needs no second snapshot,
 // although newer ones are taken.
 func TestFollowerNeedsOneSnapshotOnly(t *testing.T) {
