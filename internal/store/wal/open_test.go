@@ -40,6 +40,25 @@ func TestReadOnly(t *testing.T) {
 	require.ErrorIs(t, err, ErrNoLog)
 }
 
+// A plan of recovery deletes other copies of what it has read here.
+func TestWhatWasReadOnlyOutlastsAPowerCut(t *testing.T) {
+	readOnly := inline(1 << 10)
+	readOnly.ReadOnly = true
+	for operations := range 4 {
+		disk := vfs.NewMemory()
+		log, _, err := Open(disk, "log", inline(1<<10))
+		require.NoError(t, err)
+		disk.FailAfter(disk.Operations() + operations)
+		_ = log.Append(Batch{State: []byte("x")}) // the process is killed meanwhile
+		disk = disk.CrashClone(vfs.CrashKill, 0)
+		_, seen, err := Open(disk, "log", readOnly)
+		require.NoError(t, err)
+		_, left, err := Open(disk.CrashClone(vfs.CrashLose, 0), "log", readOnly)
+		require.NoError(t, err)
+		require.Equal(t, seen, left)
+	}
+}
+
 // TestOpenAndCloseLeakNothing opens and closes a log on a real disk many times.
 func TestOpenAndCloseLeakNothing(t *testing.T) {
 	dir := filepath.ToSlash(t.TempDir())

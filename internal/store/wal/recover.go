@@ -61,10 +61,14 @@ func (j *journal) recover(replay replayer) error {
 	if err := replay.checkComplete(j); err != nil {
 		return err
 	}
-	if j.options.ReadOnly {
-		return nil
+	if !j.options.ReadOnly {
+		return r.repair()
 	}
-	return r.repair()
+	if len(j.segments) > 0 { // a plan of recovery deletes other copies for what it sees here, so no power cut may take that back
+		_ = j.segments[len(j.segments)-1].file.Sync() // read-only media may refuse, and have nothing to sync
+		_ = j.fs.SyncDir(j.dir)
+	}
+	return nil
 }
 
 // list finds the files of the log.
