@@ -15,6 +15,7 @@ import (
 	"regexp"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -61,8 +62,9 @@ func run(ctx context.Context, only string) error {
 	for range runtime.GOMAXPROCS(0) {
 		workers.Go(func() {
 			for i := next.Add(1) - 1; int(i) < len(mutants) && ctx.Err() == nil; i = next.Add(1) - 1 {
-				m, began, verdict := mutants[i], time.Now(), "caught by "+mutants[i].test
-				if err := judge(m, tests.runner(ctx, m)); err != nil {
+				m, began := mutants[i], time.Now()
+				verdict, err := judge(m, tests.runner(ctx, m))
+				if err != nil {
 					verdict = "WRONG: " + err.Error()
 				} else {
 					caught.Add(1)
@@ -79,16 +81,31 @@ func run(ctx context.Context, only string) error {
 	return nil
 }
 
-// judge returns an error unless the mutant's test fails with it and passes without it, in the small size or else in the full one.
-func judge(m mutant, run runner) error {
+var (
+	failedSeed = regexp.MustCompile(`seed \d+: .{0,80}`)
+	failedTest = regexp.MustCompile(`--- FAIL: \S+|(?m:^panic: .{0,80})`)
+)
+
+// judge returns how the mutant's test fails with it, in the small size or else in the full one. It must pass without it. A test that
+// hangs or is killed proves nothing, and neither does a sweep that fails without a seed.
+func judge(m mutant, run runner) (string, error) {
+	evidence := failedTest
+	if m.test == "TestSimulation" || m.test == "TestHostSimulation" {
+		evidence = failedSeed
+	}
 	for _, isFull := range []bool{false, true} {
-		if run(true, isFull) == nil {
+		err := run(true, isFull)
+		if err == nil {
 			continue
 		}
-		if err := run(false, isFull); err != nil {
-			return fmt.Errorf("%s also fails without the mistake: %w", m.test, err)
+		failure := evidence.FindString(err.Error())
+		if failure == "" || strings.Contains(failure, "test timed out") {
+			return "", fmt.Errorf("%s ends without a verdict: %w", m.test, err)
 		}
-		return nil
+		if err := run(false, isFull); err != nil {
+			return "", fmt.Errorf("%s also fails without the mistake: %w", m.test, err)
+		}
+		return failure, nil
 	}
-	return fmt.Errorf("%s passes. %s", m.test, m.breaks)
+	return "", fmt.Errorf("%s passes. %s", m.test, m.breaks)
 }

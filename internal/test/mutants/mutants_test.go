@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -126,16 +127,31 @@ func main() { new(core).leads(); print(new(core).lead(true)) }
 }
 
 func TestMutantIsCaughtOnlyIfItsTestFailsBecauseOfIt(t *testing.T) {
-	judgeIf := func(fails func(withMistake, isFull bool) bool) error {
-		return judge(mutant{}, func(withMistake, isFull bool) error {
-			if fails(withMistake, isFull) {
-				return assert.AnError
+	const failed = "--- FAIL: TestA"
+	for _, test := range []struct{ name, small, full, control, wantErr string }{
+		{name: "TestA", small: failed},
+		{name: "TestA", full: "panic: a term is 0"},
+		{name: "TestSimulation", full: failed + "\nseed 7: one log"},
+		{name: "TestA", wantErr: "passes"},
+		{name: "TestA", small: failed, control: failed, wantErr: "also fails without"},
+		{name: "TestA", small: "panic: test timed out after 2m", wantErr: "without a verdict"},
+		{name: "TestA", small: "signal: killed", wantErr: "without a verdict"},
+		{name: "TestSimulation", full: failed + "\ntoo few of 500 runs", wantErr: "without a verdict"},
+	} {
+		_, err := judge(mutant{test: test.name}, func(withMistake, isFull bool) error {
+			output := map[bool]string{false: test.small, true: test.full}[isFull]
+			if !withMistake {
+				output = test.control
 			}
-			return nil
+			if output == "" {
+				return nil
+			}
+			return errors.New(output)
 		})
+		if test.wantErr == "" {
+			assert.NoError(t, err, test)
+		} else {
+			assert.ErrorContains(t, err, test.wantErr, test)
+		}
 	}
-	assert.NoError(t, judgeIf(func(withMistake, _ bool) bool { return withMistake }))
-	assert.NoError(t, judgeIf(func(withMistake, isFull bool) bool { return withMistake && isFull }))
-	assert.ErrorContains(t, judgeIf(func(_, _ bool) bool { return false }), "passes")
-	assert.ErrorContains(t, judgeIf(func(_, isFull bool) bool { return isFull }), "also fails without")
 }

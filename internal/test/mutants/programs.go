@@ -60,9 +60,9 @@ func (p *programs) runner(ctx context.Context, m mutant) runner {
 }
 
 func (p *programs) run(ctx context.Context, m mutant, mistake string, isFull bool) error {
-	size, timeout := "", "30s"
+	size, timeout := "", "2m"
 	if isFull {
-		size, timeout = "1", "5m"
+		size, timeout = "1", "10m"
 	}
 	test := exec.CommandContext(ctx, p.ofPackage[m.testPackage], "-test.failfast", "-test.timeout", timeout, "-test.run", m.pattern())
 	test.Dir = m.testPackage
