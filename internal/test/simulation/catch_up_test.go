@@ -1,7 +1,6 @@
 package simulation
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -42,16 +41,18 @@ func (w *ward) checkCatchUp() error {
 	last := away.driver.Last()
 	w.world.Log(sim.Line{Kind: "stays away for a large snapshot", Node: away.number, Peer: -1})
 	w.eachOn(away.number, (*node).kill)
-	if err := w.leaveBehind(g, away, last); err != nil || away.driver != nil { // the end of an earlier fault may have started it
-		return cmp.Or(err, errExcused)
-	}
-	w.slowLinksTo(g, away)
-	if away.host != nil {
-		away.host.start()
-	}
-	away.start()
-	if err := w.awaitCatchUp(g, away); err != nil {
+	if err := w.leaveBehind(g, away, last); err != nil {
 		return err
+	}
+	if away.driver == nil { // the end of an earlier fault may have started it
+		w.slowLinksTo(g, away)
+		if away.host != nil {
+			away.host.start()
+		}
+		away.start()
+		if err := w.awaitCatchUp(g, away); err != nil {
+			return err
+		}
 	}
 	isOver = true
 	w.cure()

@@ -107,7 +107,7 @@ func (e env) Log(note core.LogLine, _ error) {
 	case "storage repaired", "could not remove the ticket of a repair":
 		n.ticket = nil
 	case "replace damaged data by a snapshot":
-		n.rescuedIn = n.epoch
+		n.rescuedIn, n.rescuedUpTo = n.epoch, n.committed()
 	case "bootstrap cluster":
 		n.checkFounding()
 	}

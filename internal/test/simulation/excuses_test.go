@@ -22,64 +22,65 @@ import (
 // excuse is a case in which a promise does not hold. docs/reference/guarantees.md lists the same ones.
 type excuse struct {
 	name    string
-	ceiling percent // of the runs of either kind
-	why     string  // no library could do better; or what this one could do, if isFault
+	ceiling shares
+	why     string // no library could do better; or what this one could do, if isFault
 	isFault bool
 }
 
 var excuses []*excuse
 
-func limit(name string, ceiling percent, why string) *excuse {
-	excuses = append(excuses, &excuse{name: name, ceiling: ceiling, why: why})
+func limit(name string, nodes, hosts percent, why string) *excuse {
+	excuses = append(excuses, &excuse{name: name, ceiling: shares{nodes, hosts}, why: why})
 	return excuses[len(excuses)-1]
 }
 
-func fault(name string, ceiling percent, mend string) *excuse {
-	e := limit(name, ceiling, mend)
+func fault(name string, nodes, hosts percent, mend string) *excuse {
+	e := limit(name, nodes, hosts, mend)
 	e.isFault = true
 	return e
 }
 
 // Limits of any library.
 var (
-	lostMajority    = limit("lost majority", 40, "data that no majority has cannot be told from data that was never committed; the fault is left out")
-	forgottenVote   = limit("forgotten first vote", 5, "before the log names a disk, an empty one looks the same; the fault is left out")
-	secondCluster   = limit("second cluster", 0.1, "initial members that are all empty, and that nobody reaches, see what they saw at the first start")
-	hiddenOlderCopy = limit("older copy without a proof", 5, "it is a valid directory; the host is silenced, and wiped unless it notices")
-	strayClock      = limit("clock beyond its bound", 0.1, "a lease is a bet on the clocks")
-	twinCluster     = limit("twin cluster", 0.1, "nothing tells two clusters with the same ids and addresses apart before one has begun")
-	movedMembers    = limit("all addresses changed", 5, "a member cannot find peers that cannot find it")
-	unseenFlip      = limit("damage after the last check", 1, "a bit may flip between the check of a snapshot and the compaction behind it")
-	tornLookalike   = limit("damage in the last write", 20, "after a crash it looks like a write that was torn; the flip is undone")
-	hopelessDamage  = limit("damage without a good copy", 35, "a repair needs a majority and a good copy; the flip is undone")
-	lastCopy        = limit("damaged last copy", 3, "its holder cannot tell a slow successor from none, and must not give up early")
-	divergedState   = limit("diverged state", 15, "only an operator knows which state is right")
-	lostDisk        = limit("disk that is not admitted", 3, "only an operator knows whether the old disk is gone for good")
-	unprovenState   = limit("state of another history", 0.2, "the state may hold writes that its group lacks")
-	ownReplica      = limit("replica of an operator", 2, "one that an operator has created or stopped outside its group waits on purpose")
-	shortage        = limit("no space", 40, "what does not fit must be refused, or push out what was only kept for readers")
-	fullWitness     = limit("full witness", 10, "it must not forget what too few data members have")
-	backlog         = limit("backlog", 3, "a command waits for those before it, and for a slow member of its majority")
-	slowVote        = limit("slow vote", 0.1, "a vote must be durable before its candidate gives up")
-	idleIllness     = limit("fault that only load shows", 0.1, "only a write shows a slow disk, and only entries show a thin link")
-	lateIllness     = limit("sick leader that still serves", 0.1, "nothing is wrong for its callers until it fails")
-	balancing       = limit("balancing", 0.1, "the operator has asked for changes of the leader")
-	flapping        = limit("flapping member", 0.2, "in a good phase it looks like any other")
-	unknownWitness  = limit("witness not yet known", 0.1, "a member whose log ends before the addition of a witness cannot know that its leader is one")
+	lostMajority    = limit("lost majority", 40, 40, "data that no majority has cannot be told from data that was never committed; the fault is left out")
+	absentVoter     = limit("promotion beside a dead voter", 1, 1, "one more voter may raise the majority to all that are left")
+	forgottenVote   = limit("forgotten first vote", 5, 5, "before the log names a disk, an empty one looks the same; the fault is left out")
+	secondCluster   = limit("second cluster", 0.1, 0.1, "initial members that are all empty, and that nobody reaches, see what they saw at the first start")
+	hiddenOlderCopy = limit("older copy without a proof", 5, 5, "it is a valid directory; the host is silenced, and wiped unless it notices")
+	strayClock      = limit("clock beyond its bound", 0.1, 0.1, "a lease is a bet on the clocks")
+	twinCluster     = limit("twin cluster", 0.1, 0.1, "nothing tells two clusters with the same ids and addresses apart before one has begun")
+	movedMembers    = limit("all addresses changed", 5, 5, "a member cannot find peers that cannot find it")
+	unseenFlip      = limit("damage after the last check", 1, 1, "a bit may flip between the check of a snapshot and the compaction behind it")
+	tornLookalike   = limit("damage in the last write", 20, 20, "after a crash it looks like a write that was torn; the flip is undone")
+	hopelessDamage  = limit("damage without a good copy", 35, 35, "a repair needs a majority and a good copy; the flip is undone")
+	lastCopy        = limit("damaged last copy", 3, 3, "its holder cannot tell a slow successor from none, and must not give up early")
+	divergedState   = limit("diverged state", 15, 15, "only an operator knows which state is right")
+	lostDisk        = limit("disk that is not admitted", 3, 3, "only an operator knows whether the old disk is gone for good")
+	unprovenState   = limit("state of another history", 0.2, 0.2, "the state may hold writes that its group lacks")
+	ownReplica      = limit("replica of an operator", 2, 2, "one that an operator has created or stopped outside its group waits on purpose")
+	shortage        = limit("no space", 40, 40, "what does not fit must be refused, or push out what was only kept for readers")
+	fullWitness     = limit("full witness", 10, 10, "it must not forget what too few data members have")
+	backlog         = limit("backlog", 3, 3, "a command waits for those before it, and for a slow member of its majority")
+	slowVote        = limit("slow vote", 0.1, 0.1, "a vote must be durable before its candidate gives up")
+	idleIllness     = limit("fault that only load shows", 0.1, 0.1, "only a write shows a slow disk, and only entries show a thin link")
+	lateIllness     = limit("sick leader that still serves", 0.1, 0.1, "nothing is wrong for its callers until it fails")
+	balancing       = limit("balancing", 0.1, 0.1, "the operator has asked for changes of the leader")
+	flapping        = limit("flapping member", 0.2, 0.2, "in a good phase it looks like any other")
+	unknownWitness  = limit("witness not yet known", 0.1, 0.1, "a member whose log ends before the addition of a witness cannot know that its leader is one")
 )
 
 // Faults of this library, each with the mechanism that is to mend it.
 var (
-	strayReplica    = fault("stray replica", 0.1, "the table of peers could ask the rosters of other hosts whether the group has dismissed it")
-	secondSnapshot  = fault("second snapshot", 0.1, "the owner of the view could keep the log until the follower is level, also under the next leader")
-	lostSnapshot    = fault("repair without a snapshot", 0.1, "a follower could ask the owner of the view for a snapshot")
-	restartedReader = fault("retention after a restart", 0.1, "a claim on the log could know its size from the start")
-	sharedSlot      = fault("shared slot", 1, "the owner of the view could give up a slot that it cannot use")
-	logOverrun      = fault("overrun of LogBytes", 2, "the ledger of the volume could grant each batch before it is taken")
-	leftIntent      = fault("intent left behind", 0.1, "the one procedure for members could end it")
-	missedSurvivor  = fault("Create after a recovery", 0.1, "the one procedure for members could let the replica wait to be added")
-	lateHandover    = fault("late handover", 0.1, "the table of handovers could judge a leader by how its waits grow")
-	lateRefusal     = fault("overload beside a slow disk", 0.1, "the ledger of the volume could refuse what the disk cannot store in time")
+	strayReplica    = fault("stray replica", 0.1, 0.1, "the table of peers could ask the rosters of other hosts whether the group has dismissed it")
+	secondSnapshot  = fault("second snapshot", 0.1, 0.1, "the owner of the view could keep the log until the follower is level, also under the next leader")
+	lostSnapshot    = fault("repair without a snapshot", 0.1, 0.1, "a follower could ask the owner of the view for a snapshot")
+	restartedReader = fault("retention after a restart", 0.1, 0.1, "a claim on the log could know its size from the start")
+	sharedSlot      = fault("shared slot", 1, 1, "the owner of the view could give up a slot that it cannot use")
+	logOverrun      = fault("overrun of LogBytes", 2, 2, "the ledger of the volume could grant each batch before it is taken")
+	leftIntent      = fault("intent left behind", 0.1, 0.1, "the one procedure for members could end it")
+	missedSurvivor  = fault("Create after a recovery", 0.1, 0.1, "the one procedure for members could let the replica wait to be added")
+	lateHandover    = fault("late handover", 0.1, 0.1, "the table of handovers could judge a leader by how its waits grow")
+	lateRefusal     = fault("overload beside a slow disk", 0.1, 0.1, "the ledger of the volume could refuse what the disk cannot store in time")
 )
 
 func (e *excuse) event() string { return "excused: " + e.name }
@@ -182,10 +183,13 @@ func (n *node) excusesFailedRepair() bool {
 	return n.excuse(hopelessDamage, isNameless || n.isSilenced() && !n.mayBeRepaired(n))
 }
 
-// excusesStandstill holds if a group of hosts needs a replica that damage keeps from working. Cleaning makes it impossible to undo that.
-func (r *hostRun) excusesStandstill() bool {
-	return r.excuse(hopelessDamage, slices.ContainsFunc(r.groups, func(g *simulation) bool {
-		return slices.ContainsFunc(g.nodes, func(n *node) bool { return n.isSilenced() && g.mayBelong(n) && !n.isSpare() })
+// excusesStandstill holds if a group of hosts needs a replica that damage keeps from working, or the entries of a damaged witness.
+// Cleaning makes it impossible to undo that.
+func (s *simulation) excusesStandstill() bool {
+	hasAll := func(n *node) bool { return !n.isWitness && !n.isUnsound() && n.last >= s.committed() }
+	return s.excuse(hopelessDamage, slices.ContainsFunc(s.nodes, func(n *node) bool {
+		isUseless := n.isSilenced() || n.isWitness && n.damage != nil && !slices.ContainsFunc(s.nodes, hasAll)
+		return n.host != nil && isUseless && s.mayBelong(n) && !n.isSpare()
 	}))
 }
 
@@ -195,8 +199,15 @@ func (r *hostRun) excusesStandstill() bool {
 // over, and then waits for another leader.
 const lastCopyTime = (10*(driver.PostponeTimeouts+1) + 40) * electionTimeout
 
-func (s *simulation) graceOfLastCopy() time.Duration {
-	return s.grant(lastCopy, slices.ContainsFunc(s.nodes, (*node).isDamaged) || s.undoneAt > 0 && s.world.Now() < s.undoneAt+recoveryTime, lastCopyTime)
+// graceOfDamage waits for a damaged member without which nobody can lead, or for the operator who undoes the damage of one that the majority needs.
+func (s *simulation) graceOfDamage() time.Duration {
+	isSound := func(n *node) bool { return n.driver != nil && n.last > 0 && !n.isUnsound() && !n.keptAway }
+	isSuccessor := func(n *node) bool { return isSound(n) && !n.isWitness && n.driver.MayLead() && n.last >= s.committed() }
+	isDamaged, isUndone := slices.ContainsFunc(s.nodes, (*node).isDamaged), s.undoneAt > 0 && s.world.Now() < s.undoneAt+recoveryTime
+	if s.excuse(lastCopy, isDamaged && !slices.ContainsFunc(s.nodes, isSuccessor)) {
+		return lastCopyTime
+	}
+	return s.grant(hopelessDamage, isUndone || isDamaged && !s.canElect(isSound), lastCopyTime)
 }
 
 // graceOfAddresses has an operator tell the members where the others have moved.
@@ -268,7 +279,7 @@ func (n *node) excusesIntent() bool {
 	}
 	return n.excuse(divergedState, slot.Role == proto.Learner && n.driver.IsDiverged()) || // it could not serve, so it gets no vote
 		n.excuse(leftIntent, slot.Intent.Stage == proto.StageMayRepair && n.driver.IsDiverged()) || // it cannot say that it keeps its disk
-		n.excuse(lostMajority, !n.mayVote(n))
+		n.excuse(absentVoter, !n.mayVote(n))
 }
 
 // excusesWakefulness holds if a member needs an operator.
@@ -286,7 +297,8 @@ func (s *simulation) excusesUnreadiness() bool {
 		s.excuse(lostDisk, has((*node).awaitsItsDisk)) ||
 		s.excuse(ownReplica, has(func(n *node) bool { return n.isOutside() && (n.isCreated || n.driver == nil) })) ||
 		s.excuse(strayReplica, has(func(n *node) bool { return n.isOutside() && n.hasNobodyToAsk() })) ||
-		s.excuse(twinCluster, s.twin != nil)
+		s.excuse(twinCluster, s.twin != nil) ||
+		s.excusesStandstill()
 }
 
 // awaitsItsDisk reports whether the group keeps a place for the machine, and has not admitted the disk that it has now.
@@ -307,12 +319,14 @@ func (n *node) hasNobodyToAsk() bool {
 	return !slices.ContainsFunc(n.nodes, isKnown) || s.Join && (!s.IsInvited || n.last == 0 && n.driver.HasLostDisk(n.clock.Now()))
 }
 
-// excusesUnrest holds if a group with a healthy majority has not served, or has changed its leader, after its time for that.
+// excusesUnrest holds if a group with a healthy majority does not serve, or changes its leader, for a reason that lasts.
 func (w *ward) excusesUnrest(p *patient) bool {
-	return w.excuse(fullWitness, p.waitsForData(w.isHealthy)) ||
-		w.excuse(lateIllness, w.world.Now() < p.servedSickAt+recoveryTime) ||
-		w.excuse(lateHandover, w.world.Now() < p.doneSickAt+recoveryTime) ||
-		w.excuse(balancing, w.hosts != nil && w.hosts.sizes.balances && p.isServed())
+	return w.excuse(fullWitness, p.waitsForData(w.isHealthy)) || w.excuse(balancing, w.hosts != nil && w.hosts.sizes.balances && p.isServed())
+}
+
+// excusesLateRecovery holds if the time for a new leader counts from when a sick one has last done a command.
+func (w *ward) excusesLateRecovery(p *patient) bool {
+	return w.excuse(lateIllness, w.world.Now() < p.servedSickAt+recoveryTime) || w.excuse(lateHandover, w.world.Now() < p.doneSickAt+recoveryTime)
 }
 
 // excusesOutage holds if all were ready, and the others do not serve without a member that was stopped.

@@ -144,12 +144,23 @@ func (n *node) noteShortage() {
 		isShort = 3*(n.disk.Space("data").Total-used) < 2*n.settings.volumeBytes
 	}
 	if n.host != nil && !isShort {
-		_, live := n.host.shared.Log().LiveBytes(0)
-		isShort = 3*(live+int64(n.replica.Probe().PendingBytes())) > int64(n.host.sizes.logBytes)
+		isShort = n.host.isShortWith(int(n.replica.Probe().PendingBytes()))
 	}
 	if isShort {
 		n.shortUntil = max(n.shortUntil, n.world.Now()+recoveryTime)
 	}
+}
+
+// noteWanted is noteShortage for the entries that a leader sends to the node.
+func (n *node) noteWanted(request *proto.AppendEntries) {
+	if n.host != nil && n.driver != nil && n.host.isShortWith(request.Entries.Size()) {
+		n.shortUntil = max(n.shortUntil, n.world.Now()+recoveryTime)
+	}
+}
+
+func (m *hostMachine) isShortWith(wanted int) bool {
+	_, live := m.shared.Log().LiveBytes(0)
+	return 3*(live+int64(wanted)) > int64(m.sizes.logBytes)
 }
 
 // wasShortOfSpace reports whether that was so lately.

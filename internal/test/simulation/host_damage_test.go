@@ -14,6 +14,7 @@ import (
 	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/store/vfs"
 	"github.com/raft/raft/internal/store/wal"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // A host loses its disk only if each of its groups can spare it.
@@ -77,14 +78,15 @@ func (h hostInjector) Corrupt(i int, seed uint64) {
 	if name := n.newestSnapshot(); name != "" && random.IntN(3) == 0 {
 		n.flip(name, files[name][:1+random.IntN(len(files[name]))], bit)
 		n.noteDamage("snapshots corrupted", random)
-	} else if n.flipEntry(files, bit, random) {
+	} else if n.flipEntry(files, bit, random, seed%4 == 0) {
 		n.tryRecovery(m.copyDisk())
 		n.noteDamage("logs corrupted", random)
 	}
 }
 
-// flipEntry flips a bit in a command that the log keeps, and reports whether it has found one.
-func (n *node) flipEntry(files map[string][]byte, bit byte, random *rand.Rand) bool {
+// flipEntry flips a bit in a command that the log keeps, and reports whether it has found one. With isLate it takes the last
+// command, unless that is in the last batch.
+func (n *node) flipEntry(files map[string][]byte, bit byte, random *rand.Rand, isLate bool) bool {
 	var kept []proto.Entries
 	var commands []proto.LogEntry
 	for next := proto.Index(n.host.shared.Log().Contents(uint64(n.group)).Compacted.Index) + 1; next <= n.last; {
@@ -103,15 +105,21 @@ func (n *node) flipEntry(files map[string][]byte, bit byte, random *rand.Rand) b
 	if len(commands) == 0 {
 		return false
 	}
-	e := pick(random, commands...)
+	e, end := pick(random, commands...), settledBytes
+	if isLate {
+		e, end = commands[len(commands)-1], testenv.DurableBytes
+	}
 	for _, name := range segmentsIn(files) {
-		at := bytes.LastIndex(files[name][:settledBytes(files[name])], e.Data)
+		at := bytes.LastIndex(files[name][:end(files[name])], e.Data)
 		if at < 0 {
 			continue
 		}
 		n.flip(name, files[name][:at+1], bit)
 		if _, err := n.storage.Entries(e.Index, e.Index, 1); err != nil {
-			n.damage.entries = kept
+			n.damage.entries, n.damage.isLate = kept, at >= settledBytes(files[name])
+			if n.damage.isLate {
+				n.world.Count("last batches corrupted")
+			}
 			return true
 		}
 		n.toggle() // it was a copy

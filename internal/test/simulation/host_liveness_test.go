@@ -158,13 +158,16 @@ func (r *hostRun) endFaults() {
 	}
 }
 
-func (r *hostRun) awaitAllHealth() error {
+// awaitAllHealth returns errExcused if a group stands still with an excuse. It must cost the others nothing.
+func (r *hostRun) awaitAllHealth() (excused error) {
 	for _, g := range r.groups {
-		if err := g.awaitHealth(r.hasFailed); err != nil {
+		if err := g.awaitHealth(r.hasFailed); err != nil && !g.excusesStandstill() {
 			return err
+		} else if err != nil {
+			excused = errExcused
 		}
 	}
-	return nil
+	return excused
 }
 
 // awaitHealth requires that a group commits, and that all its members count again and catch up.

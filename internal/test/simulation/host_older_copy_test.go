@@ -95,7 +95,8 @@ func (m *hostMachine) hasOutgrown(image directoryImage) (hasMore bool) {
 	return hasMore
 }
 
-// noteOlderCopy lets the host be heard again if a replica has stopped over the older copy. The others get a turn first.
+// noteOlderCopy lets the host be heard again if a replica has stopped over the older copy. The others get a turn first, and the
+// finding gets to the disk: a crash before that leaves no proof.
 func (m *hostMachine) noteOlderCopy(cause error) {
 	started := m.olderCopy
 	if started == nil || started.noticedIn == m.process || !errors.Is(cause, proto.ErrOlderCopy) {
@@ -106,7 +107,7 @@ func (m *hostMachine) noteOlderCopy(cause error) {
 	await = func() {
 		switch isBusy := func(n *node) bool { return n.awake || n.frozen }; {
 		case m.olderCopy != started:
-		case !m.isUsable() || m.count(isBusy) > 0:
+		case !m.isUsable() || m.count(isBusy) > 0 || m.isWriting:
 			m.later(time.Millisecond, await)
 		default:
 			m.endSilence()

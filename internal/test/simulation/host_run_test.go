@@ -217,7 +217,7 @@ func (r *hostRun) run() error {
 	r.world.Inject(r.plan, r.network, hostInjector{hostRun: r})
 	r.world.RunUntil(r.settings.faultPhase, r.hasFailed)
 	if !r.hasFailed() {
-		if err := r.checkHostLiveness(); err != nil && !r.hasFailed() && !r.excusesStandstill() {
+		if err := r.checkHostLiveness(); err != nil && err != errExcused && !r.hasFailed() {
 			return err
 		}
 	}

@@ -150,9 +150,6 @@ func (w *ward) fillDisk(machine int) {
 	}
 	w.eachOn(machine, func(n *node) {
 		if n.settings.volumeBytes > 0 {
-			if n.disk.Space("data").Free > 0 {
-				w.filledAt = w.world.Now()
-			}
 			n.fillDisk(0)
 			w.filled[n] = true
 		}

@@ -54,20 +54,28 @@ func (n *node) tryReplacedLeaders() {
 func (w *ward) checkLease() error {
 	g := pick(w.random, w.groups...)
 	old := g.leader()
-	if old == nil || !g.settings.leases || !g.isQuorum(g.members.committed, func(n *node) bool { return n != old }) {
+	isSpare := func() bool {
+		return g.leader() == old && g.isQuorum(g.members.committed, func(n *node) bool { return n != old })
+	}
+	if old == nil || !g.settings.leases || !isSpare() {
 		return nil
 	}
 	old.readRegister(-1, fmt.Sprintf("%s.%d get k0", old.id, w.world.Events()), proto.ReadOptions{Level: old.settings.levels[0]}, clientTimeout, func() {})
 	w.pass(old.upTo(2 * heartbeatInterval))
+	if !isSpare() || g.changing() {
+		return w.awaitReadiness()
+	}
 	committed := g.committed()
 	w.eachOn(old.number, func(n *node) { n.freeze(true) })
-	w.within(recoveryTime, func() bool { return g.committed() > committed })
+	if !w.within(recoveryTime, func() bool { return g.committed() > committed }) && old.frozen { // the end of an earlier fault may thaw it
+		return fmt.Errorf("liveness: nobody takes the place of the frozen leader %s: %s", old.id, g)
+	}
 	w.pass(time.Millisecond)
 	w.cure()
 	return w.awaitReadiness()
 }
 
-// newLeaseRun returns a run of three data members with leases, in which the same faults hit each leader again and again.
+// newLeaseRun returns a run of three members with leases, one of them sometimes a witness, in which the same faults hit each leader again and again.
 func newLeaseRun(seed uint64, faults ...sim.Fault) *simulation {
 	var plan sim.Plan
 	length := 4*electionTimeout + testenv.Size(4*time.Second, 10*time.Second) // the first start takes four timeouts
@@ -81,7 +89,11 @@ func newLeaseRun(seed uint64, faults ...sim.Fault) *simulation {
 		seed += 1000
 	}
 	w := sim.NewWorld(seed)
-	s := newRunOf(w, seed, drawDataSettings(w), plan)
+	settings := drawDataSettings(w)
+	if seed%1000%3 == 2 {
+		settings = settings.drawWitness(w.Random("witness"))
+	}
+	s := newRunOf(w, seed, settings, plan)
 	s.settings.leases, s.settings.exceedsDrift, s.settings.clockDrift = true, false, 0.1
 	s.settings.faultPhase, s.settings.clients, s.settings.thinkTime = length, 12, 10*time.Millisecond
 	s.setClocks()

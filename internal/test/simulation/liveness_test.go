@@ -89,7 +89,7 @@ func (s *simulation) awaitFreshCommand(stop func() bool) (fresh string, err erro
 	if !s.hasBegun() {
 		limit = 2 * recoveryTime // for the founding
 	}
-	for flooded := s.floodDone; !s.await(limit, stop, isDone, s.graceOfSlot, s.graceOfRestart, s.graceOfAddresses, s.graceOfLastCopy); {
+	for flooded := s.floodDone; !s.await(limit, stop, isDone, s.graceOfSlot, s.graceOfRestart, s.graceOfAddresses, s.graceOfDamage); {
 		if limit = s.graceOfFlood(flooded); limit == 0 {
 			return "", fmt.Errorf("liveness: no fresh command was done in time: %s", s)
 		}
@@ -105,7 +105,7 @@ func (s *simulation) awaitConvergence(fresh string, stop func() bool) error {
 		healthy := s.healthyMembers()
 		return s.isStable() && !slices.ContainsFunc(healthy, not(hasApplied(fresh))) && !slices.ContainsFunc(healthy, (*node).hasCallers)
 	}
-	if !s.await(recoveryTime, stop, isEqual, s.graceOfRestart, s.graceOfAddresses, s.graceOfLastCopy, s.graceOfFlapping, s.graceOfRate) {
+	if !s.await(recoveryTime, stop, isEqual, s.graceOfRestart, s.graceOfAddresses, s.graceOfDamage, s.graceOfFlapping, s.graceOfRate) {
 		return fmt.Errorf("liveness: the members did not converge in time: %s", s)
 	}
 	return nil

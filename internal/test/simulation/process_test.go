@@ -230,6 +230,9 @@ func (n *node) exit() {
 	for _, c := range slices.Clone(n.callers) { // those that serve a peer hold memory of the host
 		c.poll()
 	}
+	if n.isDamaged() || n.snapshotCorrupted { // it rescues its state
+		n.rescuedUpTo = n.committed()
+	}
 	n.releaseDisk()
 	n.replica.Finish(nil)
 	n.keepState(false)

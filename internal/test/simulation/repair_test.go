@@ -305,7 +305,6 @@ func (n *node) undoFlip() {
 func (n *node) mendFlip() {
 	n.toggle()
 	n.damage, n.refusal, n.undoneAt = nil, nil, n.world.Now()
-	n.rescuedIn = n.epoch + 1 // its last stop may have been a rescue
 }
 
 // needsRepair reports whether the machine is returning, or is a member whose damage must be repaired.

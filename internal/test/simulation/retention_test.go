@@ -20,9 +20,10 @@ type retentionState struct {
 	retainedBy   uint64      // that incarnation
 	retainingIn  int         // the epoch with a request under way; 0: none
 
-	skippedTo proto.Index   // the last entry that its state has got without applying it
-	rescuedIn int           // the last epoch in which it has begun to replace damaged data
-	offered   []proto.Index // the snapshots that leaders have sent to it, in whole or in part
+	skippedTo   proto.Index   // the last entry that its state has got without applying it
+	rescuedIn   int           // the last epoch in which it has begun to replace damaged data
+	rescuedUpTo proto.Index   // what was committed then
+	offered     []proto.Index // the snapshots that leaders have sent to it, in whole or in part
 }
 
 // promised returns the first entry that the present disk must keep, or 0.
@@ -102,7 +103,7 @@ func (n *node) checkRetention() {
 		n.world.Count("retentions lost to a snapshot")
 	case isGone(c.Learned().AcceptedAt): // new members must get that state, and not the log
 		n.world.Count("retentions lost to an accepted state")
-	case n.damage != nil || n.snapshotCorrupted || n.rescuedIn == n.epoch:
+	case n.rescuedIn == n.epoch || from <= n.rescuedUpTo:
 		n.world.Count("retentions lost to a rescue")
 	case n.excusesLostRetention():
 		n.world.Count("retentions lost to a lack of space")

@@ -10,6 +10,9 @@ import (
 // percent is a share of the runs of a sweep.
 type percent float64
 
+// shares has one for each kind of run.
+type shares struct{ nodes, hosts percent }
+
 // bounds returns the fewest and the most of so many runs that chance explains, if this is their true share.
 func (p percent) bounds(runs int) (least, most float64) {
 	mean := float64(p) / 100 * float64(runs)
@@ -21,15 +24,15 @@ func (p percent) bounds(runs int) (least, most float64) {
 func (c *totals) reportShares(t assert.TestingT, logf func(string, ...any), w *workload, runs int) {
 	share := func(event string) float64 { return 100 * float64(c.runs[event]) / float64(runs) }
 	for _, check := range checks {
-		if floor := w.floorOf(check); floor > 0 {
+		if floor := w.shareOf(shares{check.nodes, check.hosts}); floor > 0 {
 			logf("check  %6.2f %%, at least %4.1f %%: %s", share(check.event), floor, check.promise)
 			least, _ := floor.bounds(runs)
 			assert.GreaterOrEqual(t, float64(c.runs[check.event]), least, "too few of %d runs have tried that %s", runs, check.promise)
 		}
 	}
 	for _, e := range excuses {
-		logf("excuse %6.2f %%, at most  %4.1f %%: %s", share(e.event()), e.ceiling, e.name)
-		_, most := e.ceiling.bounds(runs)
+		logf("excuse %6.3f %%, at most %4.1f %%: %s", share(e.event()), w.shareOf(e.ceiling), e.name)
+		_, most := w.shareOf(e.ceiling).bounds(runs)
 		assert.LessOrEqual(t, float64(c.runs[e.event()]), most, "too many of %d runs have needed the excuse %q", runs, e.name)
 	}
 }

@@ -46,6 +46,7 @@ func (n *node) send(r core.Request) {
 		n.find(r.To).noteOffer(m)
 		sendCall[proto.InstallSnapshot, proto.SnapshotResponse](n, r)
 	case *proto.AppendEntries:
+		n.find(r.To).noteWanted(m)
 		n.stream(r.To, m)
 	default:
 		panic(fmt.Sprintf("no way to send a %T", m))

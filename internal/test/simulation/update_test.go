@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/sim"
 )
 
@@ -31,10 +32,12 @@ func (w *ward) disturb(n *node) error {
 		return w.checkMissingReplica(n)
 	case p < 3 && n.host != nil && n.host.count(not((*node).healsAlone)) == 0:
 		n.host.wipe()
+		n.watchReturn()
 		w.world.Count("disks lost in a rolling update")
 	case p < 3 && n.host == nil && w.hosts == nil && n.healsAlone():
 		n.markLost()
 		n.eraseDisk()
+		n.watchReturn()
 		w.world.Count("disks lost in a rolling update")
 	default:
 		w.eachOn(n.number, (*node).kill)
@@ -42,6 +45,25 @@ func (w *ward) disturb(n *node) error {
 	w.pass(pick(w.random, 0, heartbeatInterval, 2*electionTimeout))
 	w.cure()
 	return nil
+}
+
+// watchReturn follows the loss of a disk. A voter must not say ready before it votes with its new one. Its promotion takes only a
+// moment, so this asks after each event.
+func (n *node) watchReturn() {
+	if !n.members.committed.Votes(n.id) {
+		return
+	}
+	n.world.Poll(func() bool {
+		if n.driver == nil || !n.driver.Configuration().Slot(n.id).IsMember() {
+			return false
+		}
+		own := n.driver.Configuration()
+		votes := own.Votes(n.id) && own.Incarnation(n.id) == n.driver.Settings().Incarnation
+		if !votes && n.replica.Status(n.clock.Now()).Readiness(proto.ReadyOptions{}).Err() == nil {
+			n.judge.Failf("ready is true", "%s says so, and does not vote with its new disk: %v", n.id, own)
+		}
+		return votes
+	})
 }
 
 // healsAlone reports whether the group can spare the node's data, and admits it again without an operator.

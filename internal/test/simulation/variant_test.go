@@ -20,12 +20,12 @@ var (
 type workload struct {
 	test    string                                       // that makes such runs
 	newRun  func(seed uint64, plan sim.Plan) *simulation // draws the plan if that is nil
-	floorOf func(check) percent
+	shareOf func(shares) percent
 }
 
 var (
-	plainNodes = &workload{"TestSimulation", newSimulation, func(c check) percent { return c.nodes }}
-	wholeHosts = &workload{"TestHostSimulation", newHostRun, func(c check) percent { return c.hosts }}
+	plainNodes = &workload{"TestSimulation", newSimulation, func(s shares) percent { return s.nodes }}
+	wholeHosts = &workload{"TestHostSimulation", newHostRun, func(s shares) percent { return s.hosts }}
 )
 
 // variant is the run of a seed, possibly with fewer faults or clients.

@@ -31,7 +31,6 @@ type ward struct {
 
 	sick           []int          // machines
 	filled         map[*node]bool // whose disk is full
-	filledAt       time.Duration  // when space was last taken from one of those
 	rollout        *illness       // the last one that spreads
 	isIll          bool
 	alternates     bool // an illness comes and goes
@@ -309,10 +308,13 @@ func (w *ward) checkService() error {
 			case !w.isRestless(p):
 			case now <= began+recoveryTime:
 				p.calmSince = now
-			case !w.excusesUnrest(p):
+			case w.excusesUnrest(p):
+			case w.excusesLateRecovery(p):
+				p.calmSince = now
+			default:
 				return fmt.Errorf("a healthy majority serves, and keeps its leader: not beside the sick machines %v since %v: %s", w.sick, began, p.simulation)
 			}
-			isCalm = isCalm && w.world.Now() >= p.calmSince+calmTime
+			isCalm = isCalm && (w.world.Now() >= p.calmSince+calmTime || p.doneSickAt > began+4*recoveryTime) // a sick leader may go on for ever
 		}
 	}
 	w.world.Count("majorities that served beside sick members")
@@ -335,9 +337,6 @@ func (w *ward) isRestless(p *patient) bool {
 // checkReadyIsTrue stops any one machine if all say ready, and have had the time to notice their illnesses.
 func (w *ward) checkReadyIsTrue(illSince time.Duration) error {
 	w.pass(illSince + recoveryTime - w.world.Now())
-	if w.hosts != nil { // a sleeper may just have lost the space that it had freed
-		w.within(recoveryTime, func() bool { return w.world.Now() > w.filledAt+(host.SpaceTimeouts+1)*electionTimeout })
-	}
 	if !w.rollOut() {
 		w.world.Count("illnesses that readiness showed")
 		return nil
