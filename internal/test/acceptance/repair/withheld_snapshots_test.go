@@ -47,7 +47,7 @@ func awaitNewVoters(c *fixture.Cluster, letters string) {
 	require.NotContains(c.T, c.Applied("d"), fixture.Flaw)
 }
 
-// startWithSlowSnapshots starts three voters whose state takes half a minute to send.
+// startWithSlowSnapshots starts three voters whose state takes half a minute to send, unless the majority needs it.
 func startWithSlowSnapshots(t *testing.T) *fixture.Cluster {
 	c := fixture.StartCompared(t, 3, func(config *raft.Config) { config.SnapshotRate = 64 << 10 })
 	c.Propose("a", strings.Repeat("x", 900<<10))
@@ -79,6 +79,9 @@ func TestJointPhaseOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
 			c.TakeSnapshot("a")
 			compared := make(chan struct{}, 1)
 			c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+				if _, isChunk := message.(*raft.InstallSnapshot); isChunk { // so the finding comes first
+					return raft.Verdict{Delay: 3 * heartbeat}
+				}
 				if call, ok := message.(*raft.ForwardRequest); !ok || call.Kind != raft.ForwardChecksum {
 					return raft.Verdict{}
 				}
@@ -129,7 +132,7 @@ func TestDepartureOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
 					version, away := "1", testenv.Size(2*convergeTime, time.Minute)
 					options := fixture.Repairing(t, func(config *raft.Config) {
 						fixture.Comparing(config)
-						config.ApplicationVersion, config.ScrubInterval, config.SnapshotRate = version, time.Hour, 64<<10
+						config.ApplicationVersion, config.ScrubInterval = version, time.Hour
 					})
 					options.Machine, options.Ended = fixture.NewSumming, fixture.MayDiverge
 					c := fixture.StartFilled(t, 3, options)
@@ -152,6 +155,7 @@ func TestDepartureOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
 						c.Corrupt("a", fixture.SnapshotFiles, "command 7")
 						away = time.Second
 					}
+					c.Network.Bandwidth("", "c", 64<<10)
 					c.Start("c")
 					time.Sleep(time.Second)
 					change.Force = true // although neither of the others can serve
