@@ -83,11 +83,6 @@ func (p Probe) MayLead() bool                     { return p.d.core.MayLead() }
 func (p Probe) IsNew() bool                       { return p.d.core.IsNew() }
 func (p Probe) IsLoneInitialMember() bool         { return p.d.core.IsLoneInitialMember() }
 
-// Knows reports whether this node could ask another one for a dismissal.
-func (p Probe) Knows(id proto.NodeID) bool {
-	return p.d.core.Configuration().Slot(id).ID != "" || p.d.core.Inviter().ID == id
-}
-
 // Configurations returns those that are still known, the oldest first.
 func (p Probe) Configurations() (all []proto.Configuration) {
 	for one := range p.d.core.KnownConfigurations {
@@ -166,5 +161,3 @@ func (p Probe) CheckWaiting()    { p.d.checkWaiting() }
 
 // CheckEachStep says whether the driver makes these checks after every step.
 func (p Probe) CheckEachStep(on bool) { p.d.verify = on }
-
-func (p Probe) HasLostDisk(now time.Duration) bool { return p.d.HasLostDisk(now) }

@@ -44,7 +44,7 @@ func (n *node) checkCopy() {
 		return &probe
 	}
 	was := start("", n.address, nil)
-	if was == nil || was.Learned().LastUse != (proto.NameAndAddress{Address: n.address}) || was.Configuration().Slot(n.id).Address != n.address {
+	if was == nil || !was.Counts(was.Configuration()) || was.Learned().LastUse != (proto.NameAndAddress{Address: n.address}) || was.Configuration().Slot(n.id).Address != n.address {
 		return
 	}
 	peers := maps.Clone(n.directory)

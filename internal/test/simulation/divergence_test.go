@@ -436,7 +436,8 @@ func (s *simulation) leaveOnlyVote(wrong *node, behind []*node, stop func() bool
 	for _, n := range behind {
 		n.start()
 	}
-	wait(pick(s.random, 2*heartbeatInterval, 2*electionTimeout)) // the leader may not know their logs yet
+	wait(pick(s.random, 2*heartbeatInterval, 2*electionTimeout))          // the leader may not know their logs yet
+	s.await(recoveryTime, stop, func() bool { return s.leader() != nil }) // a diverged voter lets others campaign first
 	setRole(proto.Voter, isBehind)
 	if !stop() && wrong.driver != nil && !s.isStable() {
 		return fmt.Errorf("liveness: a change waits for the snapshot of a diverged leader: %s", s)

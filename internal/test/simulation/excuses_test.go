@@ -42,45 +42,41 @@ func fault(name string, nodes, hosts percent, mend string) *excuse {
 
 // Limits of any library.
 var (
-	lostMajority    = limit("lost majority", 40, 40, "data that no majority has cannot be told from data that was never committed; the fault is left out")
-	absentVoter     = limit("promotion beside a dead voter", 1, 1, "one more voter may raise the majority to all that are left")
-	forgottenVote   = limit("forgotten first vote", 5, 5, "before the log names a disk, an empty one looks the same; the fault is left out")
+	lostMajority    = limit("lost majority", 25, 35, "data that no majority has cannot be told from data that was never committed; the fault is left out")
+	absentVoter     = limit("promotion beside a dead voter", 0.2, 0.1, "one more voter may raise the majority to all that are left")
+	forgottenVote   = limit("forgotten first vote", 1, 4, "before the log names a disk, an empty one looks the same; the fault is left out")
 	secondCluster   = limit("second cluster", 0.1, 0.1, "initial members that are all empty, and that nobody reaches, see what they saw at the first start")
-	hiddenOlderCopy = limit("older copy without a proof", 5, 5, "it is a valid directory; the host is silenced, and wiped unless it notices")
+	hiddenOlderCopy = limit("older copy without a proof", 0, 5, "it is a valid directory; the host is silenced, and wiped unless it notices")
 	strayClock      = limit("clock beyond its bound", 0.1, 0.1, "a lease is a bet on the clocks")
-	twinCluster     = limit("twin cluster", 0.1, 0.1, "nothing tells two clusters with the same ids and addresses apart before one has begun")
-	movedMembers    = limit("all addresses changed", 5, 5, "a member cannot find peers that cannot find it")
-	unseenFlip      = limit("damage after the last check", 1, 1, "a bit may flip between the check of a snapshot and the compaction behind it")
-	tornLookalike   = limit("damage in the last write", 20, 20, "after a crash it looks like a write that was torn; the flip is undone")
-	hopelessDamage  = limit("damage without a good copy", 35, 35, "a repair needs a majority and a good copy; the flip is undone")
-	lastCopy        = limit("damaged last copy", 3, 3, "its holder cannot tell a slow successor from none, and must not give up early")
-	divergedState   = limit("diverged state", 15, 15, "only an operator knows which state is right")
-	lostDisk        = limit("disk that is not admitted", 3, 3, "only an operator knows whether the old disk is gone for good")
-	unprovenState   = limit("state of another history", 0.2, 0.2, "the state may hold writes that its group lacks")
-	ownReplica      = limit("replica of an operator", 2, 2, "one that an operator has created or stopped outside its group waits on purpose")
-	shortage        = limit("no space", 40, 40, "what does not fit must be refused, or push out what was only kept for readers")
-	fullWitness     = limit("full witness", 10, 10, "it must not forget what too few data members have")
-	backlog         = limit("backlog", 3, 3, "a command waits for those before it, and for a slow member of its majority")
+	twinCluster     = limit("twin cluster", 0.2, 0, "nothing tells two clusters with the same ids and addresses apart before one has begun")
+	movedMembers    = limit("all addresses changed", 3, 0.5, "a member cannot find peers that cannot find it")
+	unseenFlip      = limit("damage after the last check", 1, 0.1, "a bit may flip between the check of a snapshot and the compaction behind it")
+	tornLookalike   = limit("damage in the last write", 15, 0.1, "after a crash it looks like a write that was torn; the flip is undone")
+	hopelessDamage  = limit("damage without a good copy", 28, 1.5, "a repair needs a majority and a good copy; the flip is undone")
+	lastCopy        = limit("damaged last copy", 2, 0.5, "its holder cannot tell a slow successor from none, and must not give up early")
+	divergedState   = limit("diverged state", 14, 3, "only an operator knows which state is right")
+	lostDisk        = limit("disk that is not admitted", 3, 0.1, "only an operator knows whether the old disk is gone for good")
+	unprovenState   = limit("state of another history", 0, 0.2, "the state may hold writes that its group lacks")
+	ownReplica      = limit("replica of an operator", 0, 1.5, "one that an operator has created or stopped outside its group waits on purpose")
+	shortage        = limit("no space", 9, 35, "what does not fit must be refused, or push out what was only kept for readers")
+	fullWitness     = limit("full witness", 6, 8, "it must not forget what too few data members have")
+	backlog         = limit("backlog", 3, 0.2, "a command waits for those before it, and for a slow member of its majority")
 	slowVote        = limit("slow vote", 0.1, 0.1, "a vote must be durable before its candidate gives up")
 	idleIllness     = limit("fault that only load shows", 0.1, 0.1, "only a write shows a slow disk, and only entries show a thin link")
 	lateIllness     = limit("sick leader that still serves", 0.1, 0.1, "nothing is wrong for its callers until it fails")
-	balancing       = limit("balancing", 0.1, 0.1, "the operator has asked for changes of the leader")
-	flapping        = limit("flapping member", 0.2, 0.2, "in a good phase it looks like any other")
-	unknownWitness  = limit("witness not yet known", 0.1, 0.1, "a member whose log ends before the addition of a witness cannot know that its leader is one")
+	balancing       = limit("balancing", 0, 0.1, "the operator has asked for changes of the leader")
+	flapping        = limit("flapping member", 0.1, 0.1, "in a good phase it looks like any other")
+	unknownWitness  = limit("witness not yet known", 0.2, 0.2, "a member whose log ends before the addition of a witness cannot know that its leader is one")
 )
 
 // Faults of this library, each with the mechanism that is to mend it.
 var (
-	strayReplica    = fault("stray replica", 0.1, 0.1, "the table of peers could ask the rosters of other hosts whether the group has dismissed it")
-	secondSnapshot  = fault("second snapshot", 0.1, 0.1, "the owner of the view could keep the log until the follower is level, also under the next leader")
-	lostSnapshot    = fault("repair without a snapshot", 0.1, 0.1, "a follower could ask the owner of the view for a snapshot")
-	restartedReader = fault("retention after a restart", 0.1, 0.1, "a claim on the log could know its size from the start")
-	sharedSlot      = fault("shared slot", 1, 1, "the owner of the view could give up a slot that it cannot use")
-	logOverrun      = fault("overrun of LogBytes", 2, 2, "the ledger of the volume could grant each batch before it is taken")
-	leftIntent      = fault("intent left behind", 0.1, 0.1, "the one procedure for members could end it")
-	missedSurvivor  = fault("Create after a recovery", 0.1, 0.1, "the one procedure for members could let the replica wait to be added")
-	lateHandover    = fault("late handover", 0.1, 0.1, "the table of handovers could judge a leader by how its waits grow")
-	lateRefusal     = fault("overload beside a slow disk", 0.1, 0.1, "the ledger of the volume could refuse what the disk cannot store in time")
+	secondSnapshot = fault("second snapshot", 0.1, 0.1, "the owner of the view could keep the log until the follower is level, also under the next leader")
+	sharedSlot     = fault("shared slot", 0, 1, "the owner of the view could give up a slot that it cannot use")
+	logOverrun     = fault("overrun of LogBytes", 0, 2, "the ledger of the volume could grant each batch before it is taken")
+	leftIntent     = fault("intent left behind", 0.1, 0.1, "the one procedure for members could end it")
+	missedSurvivor = fault("Create after a recovery", 0, 0.1, "the one procedure for members could let the replica wait to be added")
+	lateHandover   = fault("late handover", 0.1, 0.1, "the table of handovers could judge a leader by how its waits grow")
 )
 
 func (e *excuse) event() string { return "excused: " + e.name }
@@ -133,11 +129,7 @@ func (n *node) excusesShownWitness(id proto.NodeID) bool {
 	return n.excuse(unknownWitness, !knows)
 }
 
-func (n *node) excusesLostRetention() bool {
-	used, _ := n.disk.Used()
-	isTight := n.settings.volumeBytes > 0 && 4*used > n.settings.volumeBytes
-	return n.excuse(shortage, n.wasShortOfSpace()) || n.excuse(restartedReader, isTight && n.leastAsked <= n.skippedTo)
-}
+func (n *node) excusesLostRetention() bool { return n.excuse(shortage, n.wasShortOfSpace()) }
 
 func (n *node) excusesFullDisk(err error) bool {
 	if strings.Contains(err.Error(), "the witness") && n.excuse(fullWitness, n.settings.mayFillWitness()) {
@@ -155,11 +147,6 @@ func (m *hostMachine) excusesLongLog(excess int64) bool {
 }
 
 // Replicas that stop.
-
-// excusesLostSnapshot holds if a repair has set aside the snapshot of an unfinished restore, and a leader that has all entries sends none.
-func (n *node) excusesLostSnapshot(cause error) bool {
-	return n.excuse(lostSnapshot, n.settings.durable && n.ticket != nil && strings.Contains(cause.Error(), "holds part of a lost snapshot"))
-}
 
 // excusesKeptState holds if nothing proves that the group has the state of a replica. A recovery or a restore may have left some of it
 // behind. Or the group has removed the host, which has also lost its directory: that looks like a group that has begun anew.
@@ -247,12 +234,19 @@ func (s *simulation) graceOfFlood(doneBefore int) time.Duration {
 	return s.grant(backlog, s.floodDone > doneBefore, time.Duration(s.floodDone-doneBefore)*floodCommandTime)
 }
 
-// graceOfRate lets a member that lags get the state and the whole log at SnapshotRate.
+// graceOfRate lets a member that lags get the state and the whole log at SnapshotRate, and then its vote.
 func (s *simulation) graceOfRate() time.Duration {
 	const bytesPerEntry = 200 // at most, with the configurations of many members
-	lags := func(n *node) bool { return n.driver != nil && s.mayBelong(n) && n.last < s.committed() }
+	lags := func(n *node) bool {
+		return n.driver != nil && s.mayBelong(n) && (n.last < s.committed() || s.ballast > 0 && s.members.committed.Slot(n.id).Intent.IsPending())
+	}
 	bytes := s.judge.Commitments()*bytesPerEntry + s.ballast
 	return s.grant(backlog, slices.ContainsFunc(s.nodes, lags), time.Duration(bytes)*time.Second/time.Duration(s.settings.snapshotRate))
+}
+
+// graceOfFullWitness waits for the repair of a data member, without which the witness can forget nothing.
+func (s *simulation) graceOfFullWitness() time.Duration {
+	return s.grant(fullWitness, s.waitsForData(func(n *node) bool { return !n.isSilenced() }), 2*recoveryTime)
 }
 
 func (s *simulation) graceOfFlapping() time.Duration {
@@ -296,7 +290,6 @@ func (s *simulation) excusesUnreadiness() bool {
 	return s.excuse(divergedState, s.hasDivergedMember()) ||
 		s.excuse(lostDisk, has((*node).awaitsItsDisk)) ||
 		s.excuse(ownReplica, has(func(n *node) bool { return n.isOutside() && (n.isCreated || n.driver == nil) })) ||
-		s.excuse(strayReplica, has(func(n *node) bool { return n.isOutside() && n.hasNobodyToAsk() })) ||
 		s.excuse(twinCluster, s.twin != nil) ||
 		s.excusesStandstill()
 }
@@ -312,16 +305,16 @@ func (n *node) isOutside() bool {
 	return n.host != nil && !n.isMember() && (n.mayBelong(n) || !n.hasLeft())
 }
 
-// hasNobodyToAsk reports whether a replica knows none of the present members, or is an empty one that a late message has reached.
-func (n *node) hasNobodyToAsk() bool {
-	isKnown := func(other *node) bool { return other != n && other.isMember() && n.driver.Knows(other.id) }
-	s := n.driver.Settings()
-	return !slices.ContainsFunc(n.nodes, isKnown) || s.Join && (!s.IsInvited || n.last == 0 && n.driver.HasLostDisk(n.clock.Now()))
-}
-
 // excusesUnrest holds if a group with a healthy majority does not serve, or changes its leader, for a reason that lasts.
 func (w *ward) excusesUnrest(p *patient) bool {
-	return w.excuse(fullWitness, p.waitsForData(w.isHealthy)) || w.excuse(balancing, w.hosts != nil && w.hosts.sizes.balances && p.isServed())
+	needs := func(is func(*node) bool) bool {
+		return !p.isQuorum(p.members.committed, func(n *node) bool { return w.isHealthy(n) && (n.driver == nil || !is(n)) })
+	}
+	leader := p.simulation.leader()
+	return w.excuse(fullWitness, p.waitsForData(w.isHealthy)) ||
+		w.excuse(balancing, w.hosts != nil && w.hosts.sizes.balances && p.isServed()) ||
+		w.excuse(divergedState, needs(func(n *node) bool { return n.driver.IsDiverged() && n.wasShortOfSpace() })) || // it keeps its log
+		w.excuse(lateHandover, leader != nil && !w.isHealthy(leader) && needs(func(n *node) bool { return n.last < leader.driver.Compacted().Index }))
 }
 
 // excusesLateRecovery holds if the time for a new leader counts from when a sick one has last done a command.
@@ -337,8 +330,7 @@ func (w *ward) excusesOutage(p *patient, stopped int) bool {
 	return w.excuse(fullWitness, p.waitsForData(func(n *node) bool { return n.number != stopped })) ||
 		w.excuse(shortage, !p.isQuorum(p.members.committed, func(n *node) bool { return !w.filled[n] })) || // it took no commands before either
 		w.excuse(slowVote, lacksQuorumOf(func(n *node) bool { return n.slowDisk < 1 })) ||
-		w.excuse(idleIllness, w.hasThinStreams) ||
-		w.excuse(lateRefusal, p.settings.batchBytes < wardBytes && lacksQuorumOf(func(n *node) bool { return n.slowDisk == 0 }))
+		w.excuse(idleIllness, w.hasThinStreams)
 }
 
 // graceOfSlowMajority allows for steps of a slow machine, each of which may take 18 election timeouts, and for bad phases.

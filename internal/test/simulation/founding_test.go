@@ -115,8 +115,10 @@ func (s *simulation) emptyMisledFounders() {
 	if s.twin == nil || s.hasBegun() {
 		return
 	}
-	for _, n := range s.nodes[:s.settings.nodes] {
-		if n.excuse(twinCluster, n.isMisled()) {
+	founders := s.nodes[:s.settings.nodes]
+	isAnyMisled := s.excuse(twinCluster, slices.ContainsFunc(founders, (*node).isMisled))
+	for _, n := range founders {
+		if n.isMisled() || isAnyMisled && n.last > 0 { // its first entry names a disk that goes now
 			n.eraseDisk()
 			n.joins = false
 			n.start()

@@ -51,14 +51,14 @@ func (n *node) checkSharing() {
 	}
 }
 
-// checkBudgets checks MemoryBytes and LogBytes. Each group may exceed the first by a batch or a forwarded call, and the second by its pin.
+// checkBudgets checks MemoryBytes and LogBytes. Each group may exceed the first by a batch and a forwarded call, and the second by its pin.
 func (m *hostMachine) checkBudgets() {
 	b, groups, memory := m.shared.Budgets, int64(len(m.groups)), int64(m.sizes.memoryBytes)
 	_, live := m.shared.Log().LiveBytes(0)
 	batch, proposed := int64(max(batchBytes, m.largestBatch)), int64(0)
 	for _, g := range m.groups {
 		batch = max(batch, int64(g.settings.largestProposal()))
-		proposed += int64(max(batchBytes, g.settings.largestProposal()) + callBytes)
+		proposed += int64(max(batchBytes, g.settings.largestProposal()) + callBytes + g.settings.largestProposal())
 	}
 	for _, n := range m.replicas {
 		if n.driver != nil {

@@ -13,6 +13,8 @@ type illness struct {
 	isOfDisk bool
 	// isOfStreams marks what nothing shows while the member follows, because probes use the other connection.
 	isOfStreams bool
+	// isThin marks a link that carries probes, and is clogged once it has to carry the entries of other groups.
+	isThin bool
 	// spreads marks what an operator may roll out to all machines, such as a certificate or an MTU.
 	spreads bool
 	begin   func(w *ward, machine int)
@@ -27,7 +29,7 @@ var illnesses = []illness{
 	{name: "members that refuse dials", spreads: true, begin: impairs(sim.Handicap{}, sim.Handicap{RefusesDials: true})},
 	{name: "members that send nothing large", spreads: true, begin: impairs(sim.Handicap{MaxBytes: wardBytes}, sim.Handicap{})},
 	{name: "members that receive nothing large", spreads: true, begin: impairs(sim.Handicap{}, sim.Handicap{MaxBytes: wardBytes})},
-	{name: "members with little bandwidth", begin: impairs(sim.Handicap{CallRate: 4 << 10, StreamRate: 1 << 10}, sim.Handicap{})},
+	{name: "members with little bandwidth", isThin: true, begin: impairs(sim.Handicap{CallRate: 4 << 10, StreamRate: 1 << 10}, sim.Handicap{})},
 	{name: "members with little bandwidth for entries", isOfStreams: true, begin: impairs(sim.Handicap{StreamRate: 1 << 10}, sim.Handicap{})},
 	{name: "members that are distant", begin: (*ward).moveAway},
 	{name: "members that flap", begin: (*ward).flap},

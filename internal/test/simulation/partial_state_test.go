@@ -184,14 +184,6 @@ func recordsRestore(disk *vfs.Memory, part string) bool {
 	})
 }
 
-// discardPartialState does what the error of a lost snapshot advises.
-func (n *node) discardPartialState() {
-	n.markLost()
-	n.eraseDisk()
-	n.joins = true
-	n.start()
-}
-
 // checkUsable requires that the state is whole.
 func (m *stateMachine) checkUsable(what string) {
 	switch n := m.node; {

@@ -274,8 +274,6 @@ func (n *node) fail(cause error) {
 	case store.IsDamage(cause) && n.isDamaged():
 		n.refusal, isRestarted = cause, true
 		n.world.Count("repairs given up")
-	case n.excusesLostSnapshot(cause):
-		n.world.After(0, n.discardPartialState)
 	case !errors.Is(cause, vfs.ErrIO):
 		n.judge.Failf("no node has to stop", "%v", cause)
 	}

@@ -48,6 +48,7 @@ func (n *node) mayUpdate() {
 
 // finishUpdate requires that a restore is refused while a follower runs another version than the leader. Then it updates all machines.
 func (s *simulation) finishUpdate(stop func() bool) error {
+	s.world.RunUntil(s.world.Now()+2*electionTimeout, stop) // a member that has just been updated says so in its answer to the next heartbeat
 	leader := s.leader()
 	if leader != nil && slices.ContainsFunc(s.healthyMembers(), func(n *node) bool { return n.version() != leader.version() }) {
 		op := operator{s, leader, s.random}.restore()

@@ -203,7 +203,7 @@ func (w *ward) sicken(choice []illness) {
 }
 
 func (w *ward) infect(machine int, ill illness) {
-	w.sick, w.hasThinStreams = append(w.sick, machine), w.hasThinStreams || ill.isOfStreams
+	w.sick, w.hasThinStreams = append(w.sick, machine), w.hasThinStreams || ill.isOfStreams || ill.isThin
 	if ill.spreads {
 		w.rollout = &ill
 	}
