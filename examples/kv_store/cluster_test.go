@@ -142,9 +142,6 @@ func freePeers(t *testing.T) string {
 	return fmt.Sprintf("a=%s=%s,b=%s=%s,c=%s=%s", a[0], a[1], a[2], a[3], a[4], a[5])
 }
 
-// lastPort selects the latest port that was handed out, from 10000 to 14999. Tests of other packages may run
-// at the same time, and use ports from 15000.
-
 func freeAddresses(n int) (addresses []string) {
 	for range n {
 		addresses = append(addresses, testenv.FreeAddresses("any")["any"])

@@ -63,7 +63,7 @@ type Options struct {
 	// that finds no space fails with ErrNoSpace, and the log stays usable.
 	KeepsReserve bool
 
-	// ReadOnly reads and checks a log without changing it. The leftovers of a crash
+	// ReadOnly reads, checks and syncs a log without changing it. The leftovers of a crash
 	// stay, and Append fails. Like MustExist, it creates no log.
 	ReadOnly bool
 

@@ -330,7 +330,7 @@ func (w *ward) excusesOutage(p *patient, stopped int) bool {
 	return w.excuse(fullWitness, p.waitsForData(func(n *node) bool { return n.number != stopped })) ||
 		w.excuse(shortage, !p.isQuorum(p.members.committed, func(n *node) bool { return !w.filled[n] })) || // it took no commands before either
 		w.excuse(slowVote, lacksQuorumOf(func(n *node) bool { return n.slowDisk < 1 })) ||
-		w.excuse(idleIllness, w.hasThinStreams)
+		w.excuse(idleIllness, w.hasThinStreams && lacksQuorumOf(w.isHealthy))
 }
 
 // graceOfSlowMajority allows for steps of a slow machine, each of which may take 18 election timeouts, and for bad phases.

@@ -92,6 +92,7 @@ func newLeaseRun(seed uint64, faults ...sim.Fault) *simulation {
 	settings := drawDataSettings(w)
 	if seed%1000%3 == 2 {
 		settings = settings.drawWitness(w.Random("witness"))
+		plan = slices.DeleteFunc(plan, func(f sim.Fault) bool { return f.Peer >= settings.nodes+spareNodes }) // it may take the place of a machine
 	}
 	s := newRunOf(w, seed, settings, plan)
 	s.settings.leases, s.settings.exceedsDrift, s.settings.clockDrift = true, false, 0.1

@@ -57,6 +57,9 @@ func (n *node) retain(from proto.Index, done func(error)) {
 		switch {
 		case err == nil:
 			n.retainedFrom, n.leastAsked, n.retainedBy = from, from, disk
+			if n.driver != nil && n.epoch == epoch && n.rescuedIn != epoch { // the rescue of an earlier process explains no later loss
+				n.rescuedUpTo = 0
+			}
 			n.world.Count("retentions recorded")
 		case errors.Is(err, proto.ErrCompacted):
 			n.checkGap(from, err)
