@@ -127,7 +127,10 @@ func Open(fs vfs.FS, dir string, options Options) (*Store, error) {
 	if options.ReadOnly {
 		err := s.list()
 		if errors.Is(err, iofs.ErrNotExist) {
-			err = nil // no snapshot was ever taken
+			return s, nil // no snapshot was ever taken
+		}
+		if err == nil { // a tool counts on the listed files too
+			err = vfs.UnlessUnwritable(fs.SyncDir(dir))
 		}
 		return s, err
 	}

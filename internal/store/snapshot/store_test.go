@@ -247,3 +247,21 @@ func ExampleStore() {
 	fmt.Printf("%v: %s, %s\n", info.ID, r.Metadata(), data)
 	// Output: entry 1000 of term 3: members, the state
 }
+
+// A plan of recovery deletes other copies of what it has read here.
+func TestWhatWasReadOnlyOutlastsAPowerCut(t *testing.T) {
+	readOnly := smallOptions(1)
+	readOnly.ReadOnly = true
+	for operations, isTaken := 0, false; !isTaken; operations++ {
+		disk := vfs.NewMemory()
+		s := open(t, disk, smallOptions(1))
+		disk.FailAfter(disk.Operations() + operations)
+		_, err := take(s, at(5), true) // the process is killed meanwhile
+		isTaken, disk = err == nil, disk.CrashClone(vfs.CrashKill, 0)
+		seen, err := Open(disk, s.dir, readOnly)
+		require.NoError(t, err)
+		left, err := Open(disk.CrashClone(vfs.CrashLose, 0), s.dir, readOnly)
+		require.NoError(t, err)
+		require.Equal(t, seen.List(), left.List())
+	}
+}

@@ -78,8 +78,10 @@ func (f *osFS) MkdirAll(dir string) error {
 // syncExistingDir makes the name of an existing directory durable. It skips a parent
 // that this process cannot read or that cannot be synced, because no unfinished
 // MkdirAll can have worked there.
-func syncExistingDir(dir string) error {
-	err := syncDir(filepath.Dir(dir))
+func syncExistingDir(dir string) error { return UnlessUnwritable(syncDir(filepath.Dir(dir))) }
+
+// UnlessUnwritable returns the error of a sync, or nil if it says only that the process or the medium cannot write.
+func UnlessUnwritable(err error) error {
 	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EINVAL) || isReadOnly(err) {
 		return nil
 	}

@@ -51,6 +51,10 @@ func TestWhatWasReadOnlyOutlastsAPowerCut(t *testing.T) {
 		disk.FailAfter(disk.Operations() + operations)
 		_ = log.Append(Batch{State: []byte("x")}) // the process is killed meanwhile
 		disk = disk.CrashClone(vfs.CrashKill, 0)
+		failing := disk.CrashClone(vfs.CrashKill, 0)
+		failing.FailAfter(failing.Operations())
+		_, _, err = Open(failing, "log", readOnly)
+		require.Error(t, err, "it could not sync")
 		_, seen, err := Open(disk, "log", readOnly)
 		require.NoError(t, err)
 		_, left, err := Open(disk.CrashClone(vfs.CrashLose, 0), "log", readOnly)

@@ -64,11 +64,11 @@ func (j *journal) recover(replay replayer) error {
 	if !j.options.ReadOnly {
 		return r.repair()
 	}
-	if len(j.segments) > 0 { // a plan of recovery deletes other copies for what it sees here, so no power cut may take that back
-		_ = j.segments[len(j.segments)-1].file.Sync() // read-only media may refuse, and have nothing to sync
-		_ = j.fs.SyncDir(j.dir)
+	if len(j.segments) == 0 {
+		return nil
 	}
-	return nil
+	// A plan of recovery deletes other copies for what it sees here, so no power cut may take that back.
+	return cmp.Or(vfs.UnlessUnwritable(j.segments[len(j.segments)-1].file.Sync()), vfs.UnlessUnwritable(j.fs.SyncDir(j.dir)))
 }
 
 // list finds the files of the log.
