@@ -115,7 +115,9 @@ func (c *Core) handleEntriesRead(now time.Duration, e EntriesRead) {
 	case p.next == e.First && !p.probing && !p.otherIncarnation && now >= p.opensAt():
 		entries := proto.EntriesFrom(e.Entries, e.First, e.MaxBytes)
 		c.sendEntries(now, p, entries)
-		p.pace.spend(now, entries.Size(), c.log.Grown(), c.conditions.CatchUpRate, c.inflightBytes(p))
+		if c.majorityIsAhead(now, p) { // a debt would stall it later
+			p.pace.spend(now, entries.Size(), c.log.Grown(), c.conditions.CatchUpRate, c.inflightBytes(p))
+		}
 	}
 }
 

@@ -92,6 +92,35 @@ func TestNeededFollowerIsCaughtUpAtFullSpeed(t *testing.T) {
 	})
 }
 
+// What a follower got at full speed is not held against it once the quorum can do without it.
+func TestFullSpeedLeavesNoDebt(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const rate = 1000
+		options := cached(16 << 10)
+		inner := options.Configure
+		options.Configure = func(config *raft.Config) {
+			inner(config)
+			config.SnapshotRate, config.MaxInflightBytes = rate, 1<<10
+		}
+		c := fixture.StartCluster(t, 3, options)
+		leader := c.Leader()
+		follower, other := c.Others(leader)[0], c.Others(leader)[1]
+		makeLag(c, leader, follower)
+		c.Kill(other)
+		c.Network.Heal()
+		time.Sleep(electionTimeout)
+		c.Propose(leader, "needs both")
+		c.Start(other)
+		c.AwaitEqual()
+		makeLag(c, leader, follower)
+		had := c.Status(follower).LastIndex
+		c.Network.Heal()
+		time.Sleep(10 * time.Second)
+		require.Greater(t, c.Status(follower).LastIndex, had+5, "entries of 1,000 bytes")
+	})
+}
+
 // zeroStorage is a storage that does not keep commands, because each is size zeros.
 type zeroStorage struct {
 	size      int

@@ -200,6 +200,32 @@ func TestSnapshotThatTheMajorityNeedsIgnoresTheRate(t *testing.T) {
 	})
 }
 
+// What a follower got at full speed is not held against it once the majority can do without it.
+func TestSnapshotAtFullSpeedLeavesNoDebt(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const size, rate, atFullSpeed = 16 << 20, 1 << 20, 12 << 20
+		c, leader, other, behind := startBehind(t, size, func(config *raft.Config) { config.SnapshotRate = rate })
+		var isHeld, hasArrived atomic.Bool
+		isHeld.Store(true)
+		c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+			m, ok := message.(*raft.InstallSnapshot)
+			if ok && m.Offset >= atFullSpeed {
+				hasArrived.Store(true)
+				return raft.Verdict{Drop: isHeld.Load()}
+			}
+			return raft.Verdict{}
+		})
+		c.Start(behind)
+		c.Kill(other)
+		c.Eventually(convergeTime, "most of the snapshot", hasArrived.Load)
+		c.Start(other)
+		c.Propose(leader, "needs the other")
+		isHeld.Store(false)
+		awaitCaughtUp(c, 2*(size-atFullSpeed)/rate*time.Second, behind, leader)
+	})
+}
+
 // The leader retains the entries after a snapshot while it sends it. The follower needs no second snapshot,
 // although newer ones are taken.
 func TestFollowerNeedsOneSnapshotOnly(t *testing.T) {
