@@ -96,7 +96,7 @@ func (r *Replica) sessionOpening() ([]byte, error) {
 
 // begin assigns the next position to a command. It waits while the session's window is full.
 func (s *Session) begin(ctx context.Context) (proto.SessionPlace, error) {
-	sequence, firstAwaited, ok := s.client.Begin(ctx.Done())
+	sequence, firstAwaited, ok := s.client.Begin(func(turn <-chan struct{}) bool { return arrives(ctx, s.replica.env, turn) })
 	if !ok {
 		return proto.SessionPlace{}, CancelledInQueue(ctx)
 	}

@@ -31,8 +31,9 @@ func NewClient() *Client {
 }
 
 // Begin assigns the next sequence number to a command. Members remember only [Window] numbers, so it waits in line
-// while the oldest pending command is that far back. It reports false if giveUp is closed before its turn.
-func (c *Client) Begin(giveUp <-chan struct{}) (sequence, firstAwaited uint64, ok bool) {
+// while the oldest pending command is that far back. await then receives from the channel, or gives up and reports
+// false. So does Begin, unless the command's turn has come meanwhile.
+func (c *Client) Begin(await func(<-chan struct{}) bool) (sequence, firstAwaited uint64, ok bool) {
 	c.mu.Lock()
 	if c.hasRoom() {
 		defer c.mu.Unlock()
@@ -43,9 +44,7 @@ func (c *Client) Begin(giveUp <-chan struct{}) (sequence, firstAwaited uint64, o
 	*w = waiter{ahead: c.line.ahead, behind: &c.line, served: w.served}
 	w.ahead.behind, c.line.ahead = w, w
 	c.mu.Unlock()
-	select {
-	case <-w.served:
-	case <-giveUp:
+	if !await(w.served) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if w.sequence == 0 {

@@ -14,9 +14,17 @@ func TestNoNumberIsLostToACallerThatGivesUp(t *testing.T) {
 		for range Window {
 			c.Begin(nil)
 		}
+		await := func(turn <-chan struct{}) bool {
+			select {
+			case <-turn:
+				return true
+			case <-giveUp:
+				return false
+			}
+		}
 		for range 2 * Window {
 			go func() {
-				if sequence, _, ok := c.Begin(giveUp); ok {
+				if sequence, _, ok := c.Begin(await); ok {
 					c.End(sequence)
 				}
 			}()

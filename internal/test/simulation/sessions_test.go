@@ -148,7 +148,7 @@ func (n *node) checkName(s *clientSession) {
 
 // proposeInSession proposes a command in the session, until its outcome is known or maxTries is reached.
 func (c *client) proposeInSession(n *node, ended func()) {
-	sequence, firstAwaited, ok := c.session.Begin(atOnce)
+	sequence, firstAwaited, ok := c.session.Begin(func(<-chan struct{}) bool { return false })
 	if !ok {
 		panic("the window of a session is full")
 	}
@@ -158,13 +158,6 @@ func (c *client) proposeInSession(n *node, ended func()) {
 	c.active++
 	command.try(n)
 }
-
-// atOnce is closed.
-var atOnce = func() chan struct{} {
-	c := make(chan struct{})
-	close(c)
-	return c
-}()
 
 // maxTries bounds the attempts at a command.
 const maxTries = 12
