@@ -2,17 +2,19 @@ package pagecheck
 
 import (
 	"bufio"
-	"fmt"
 	"io"
-	"math/rand/v2"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // build returns the executable of a command of the main module.
@@ -33,21 +35,21 @@ func startExample(t *testing.T) string {
 func startProgram(t *testing.T, command string, flags ...string) string {
 	program, dir := build(t, command), t.TempDir()
 	printed := regexp.MustCompile(`http://127\.0\.0\.1:\d+/`)
-	for range 20 { // a port may be taken
-		example := exec.Command(program, append(flags, "-base-port", fmt.Sprint(15000+rand.IntN(4980)))...)
-		example.Env, example.Stderr = append(os.Environ(), "TMPDIR="+dir), os.Stderr
-		out, err := example.StdoutPipe()
-		require.NoError(t, err)
-		require.NoError(t, example.Start())
-		t.Cleanup(func() {
-			example.Process.Kill()
-			example.Wait()
-		})
-		for lines := bufio.NewScanner(out); lines.Scan(); {
-			if address := printed.FindString(lines.Text()); address != "" {
-				go io.Copy(io.Discard, out)
-				return address
-			}
+	_, port, err := net.SplitHostPort(testenv.FreeAddresses(strings.Split("abcdefghijklmnop", "")...)["a"]) // as many as any example takes
+	require.NoError(t, err)
+	example := exec.Command(program, append(flags, "-base-port", port)...)
+	example.Env, example.Stderr = append(os.Environ(), "TMPDIR="+dir), os.Stderr
+	out, err := example.StdoutPipe()
+	require.NoError(t, err)
+	require.NoError(t, example.Start())
+	t.Cleanup(func() {
+		example.Process.Kill()
+		example.Wait()
+	})
+	for lines := bufio.NewScanner(out); lines.Scan(); {
+		if address := printed.FindString(lines.Text()); address != "" {
+			go io.Copy(io.Discard, out)
+			return address
 		}
 	}
 	t.Fatal("the example prints no address")
