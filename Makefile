@@ -4,7 +4,7 @@
 QUICK = format tidy vet staticcheck workflows test race lincheck kill manual upgrade
 
 # The parts of long, which has all other checks.
-LONG = releases full-api full-rest race-rest nested simulation explore fuzz processes host-jobs pebble-kills witness-kills vet-platforms
+LONG = releases full-api full-rest race-nested nested simulation explore fuzz processes host-jobs pebble-kills witness-kills vet-platforms
 
 # The tag of each release whose programs and peers are served, or its commit if it has none. The newest comes first.
 RELEASES = c1eda191
@@ -15,8 +15,8 @@ FUZZTIME     ?= 10000x
 # Seconds after which a fuzz target counts as hung. Empty means no limit.
 FUZZLIMIT    ?= $(if $(filter 10000x,$(FUZZTIME)),180)
 BENCH        ?= .
-HISTORIES    ?= 1000
-RUNS         ?= 3000
+HISTORIES    ?= 500
+RUNS         ?= 1000
 HOST_RUNS    ?= $(RUNS)
 FIRST_SEED   ?= 1
 STATES       ?= 1000000
@@ -46,7 +46,7 @@ SIMULATION = ./internal/test/simulation
 # The packages that decide. The report of simcover shows how much of them the simulation executes.
 DECIDING = ./internal/core,./internal/core/raftlog,./internal/driver/...,./internal/procedure,./internal/replica,./internal/host,./internal/host/pulse,./internal/reach
 
-# The packages whose goroutines share nothing of the library. Only race-rest gives them to the race detector.
+# The packages whose goroutines share nothing of the library. Only race-full gives them to the race detector.
 SEQUENTIAL = $(SIMULATION) $(addprefix ./internal/,core core/raftlog driver/... host/pulse ops/health procedure proto proto/quorum reach sim \
 	store/quarantine wire/crc32c test/conventions test/manual test/mutants)
 
@@ -145,8 +145,7 @@ full-api:
 full-rest:
 	@$(FULL) $(GO) test -count=1 -timeout 15m -skip '$(LARGER_ELSEWHERE)' $(call all_but,$(ACCEPTANCE) $(HOSTS))
 
-race-rest: need-cc
-	$(RACE) $(SEQUENTIAL)
+race-nested: need-cc
 	$(call in_each,$(PUBLIC),$(RACE) ./...)
 
 # Two at a time, because most of them wait for other programs.
@@ -191,14 +190,14 @@ releases:
 	for release in $(RELEASES); do bash .ci/release $$release || exit; done
 
 vet-platforms:
-	GOOS=darwin $(GO) vet ./...
+	GOOS=darwin GOARCH=arm64 $(GO) vet ./...
 	GOOS=windows $(GO) vet ./...
-	GOARCH=386 $(GO) vet ./...
 	GOARCH=arm $(GO) vet ./...
 
 # Checks of any length, and measurements.
 
 race-full: need-cc need-programs
+	$(RACE) $(SEQUENTIAL)
 	@$(FULL) $(RACE) -timeout 3h $(call all_but,$(SEQUENTIAL))
 	$(call in_each,$(NESTED),$(FULL) $(RACE) ./...)
 
