@@ -49,8 +49,8 @@ type HostConfig struct {
 	// MemoryBytes bounds the entries that all groups together keep in memory. A quarter is for proposals, a
 	// quarter for received entries that are not on disk yet, and half for the newest entries of the logs. Of each
 	// part, one replica may use up to half, and less while others use some. A quarter of the part is divided
-	// equally, so that each replica keeps a floor. One command or batch always fits.
-	// Default 256 MiB, at least 1 MiB.
+	// equally, so that each replica keeps a floor. So that no replica is stuck, each may exceed a part by one
+	// command or batch, and the first part by one forwarded call too. Default 256 MiB, at least 1 MiB.
 	MemoryBytes int
 
 	// LogBytes bounds the entries that the logs of all groups keep. Each write counts as the size of its entries

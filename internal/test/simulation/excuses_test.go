@@ -69,7 +69,9 @@ var (
 	unknownWitness  = limit("witness not yet known", 0.2, 0.2, "a member whose log ends before the addition of a witness cannot know that its leader is one")
 )
 
-// Faults of this library, each with the mechanism that is to mend it.
+// Faults of this library, each with the mechanism that is to mend it. The page lists some more, which no sweep needs an excuse for. Theirs
+// are the one procedure for members (a replica that knows no member), the owner of the view (a repair beside a leader that never compacted),
+// the claims on the log (retained entries), the ledger of the volume (no early refusal) and the table of peers (a command on a slow link).
 var (
 	secondSnapshot = fault("second snapshot", 0.1, 0.1, "the owner of the view could keep the log until the follower is level, also under the next leader")
 	sharedSlot     = fault("shared slot", 0, 1, "the owner of the view could give up a slot that it cannot use")
@@ -273,7 +275,16 @@ func (n *node) excusesIntent() bool {
 	}
 	return n.excuse(divergedState, slot.Role == proto.Learner && n.driver.IsDiverged()) || // it could not serve, so it gets no vote
 		n.excuse(leftIntent, slot.Intent.Stage == proto.StageMayRepair && n.driver.IsDiverged()) || // it cannot say that it keeps its disk
-		n.excuse(absentVoter, !n.mayVote(n))
+		n.excuse(absentVoter, slot.Role == proto.Learner && proto.Votes(slot.Intent.Role) && n.waitsForAbsentVoter())
+}
+
+// waitsForAbsentVoter reports whether a voter is dead for good, and no majority would work with the learner's vote, or the learner is to
+// take the dead one's place.
+func (n *node) waitsForAbsentVoter() bool {
+	next := n.simulation.leader().driver.Configuration()
+	next.Incoming = append(slices.Clone(next.Incoming), n.id)
+	works := func(other *node) bool { return other == n || !other.lost && !other.keptAway }
+	return !n.mayVote(n) && (n.settings.removeDeadAfter > 0 || !n.isQuorum(next, works))
 }
 
 // excusesWakefulness holds if a member needs an operator.
@@ -320,6 +331,11 @@ func (w *ward) excusesUnrest(p *patient) bool {
 // excusesLateRecovery holds if the time for a new leader counts from when a sick one has last done a command.
 func (w *ward) excusesLateRecovery(p *patient) bool {
 	return w.excuse(lateIllness, w.world.Now() < p.servedSickAt+recoveryTime) || w.excuse(lateHandover, w.world.Now() < p.doneSickAt+recoveryTime)
+}
+
+// excusesSickLeader holds if one that has been sick since then still completes commands. It may never give way.
+func (w *ward) excusesSickLeader(p *patient, since time.Duration) bool {
+	return w.excuse(lateHandover, p.doneSickAt > since+4*recoveryTime)
 }
 
 // excusesOutage holds if all were ready, and the others do not serve without a member that was stopped.

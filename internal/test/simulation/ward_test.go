@@ -314,7 +314,7 @@ func (w *ward) checkService() error {
 			default:
 				return fmt.Errorf("a healthy majority serves, and keeps its leader: not beside the sick machines %v since %v: %s", w.sick, began, p.simulation)
 			}
-			isCalm = isCalm && (w.world.Now() >= p.calmSince+calmTime || p.doneSickAt > began+4*recoveryTime) // a sick leader may go on for ever
+			isCalm = isCalm && (w.world.Now() >= p.calmSince+calmTime || w.excusesSickLeader(p, began))
 		}
 	}
 	w.world.Count("majorities that served beside sick members")
