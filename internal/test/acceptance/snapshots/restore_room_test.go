@@ -134,8 +134,11 @@ func durableBackup(t *testing.T, size int) []byte {
 	return writtenBackup(t, 1, fmt.Appendf(nil, `{"Commands":["%s"],"Applied":1}`, strings.Repeat("x", size)))
 }
 
-// shrinkFollowersUnnoticed leaves only a with a large volume, right after b and c have told it of theirs.
+// shrinkFollowersUnnoticed leaves only a with a large volume, right after b and c have told it of theirs. A message
+// takes time, so each follower can measure its volume before it has all pieces.
 func (c *volumeCluster) shrinkFollowersUnnoticed() {
+	c.Network.Bandwidth("a", "b", 100<<20)
+	c.Network.Bandwidth("a", "c", 100<<20)
 	for _, volume := range c.volumes {
 		volume.SetCapacity(64 * volumeBytes)
 	}
