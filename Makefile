@@ -3,8 +3,8 @@
 # The steps of verify, which each change must pass.
 QUICK = format tidy vet staticcheck workflows test race lincheck kill manual upgrade
 
-# The parts of long, which has all other checks.
-LONG = releases full-api full-rest race-nested nested simulation explore fuzz processes host-jobs pebble-kills witness-kills vet-platforms
+# The parts of long.
+LONG = releases full-api full-rest nested simulation explore fuzz processes pebble-kills witness-kills vet-platforms
 
 # The tag of each release whose programs and peers are served, or its commit if it has none. The newest comes first.
 RELEASES = c1eda191
@@ -65,7 +65,7 @@ in_each = for dir in $(1); do echo "in $$dir"; (cd "$$dir" && $(2)) || exit; don
 # $(call all_but,PACKAGES) lists the other packages of the main module.
 all_but = $(filter-out $(shell $(GO) list -e $(1)),$(shell $(GO) list -e ./...))
 
-.PHONY: $(QUICK) $(LONG) all verify long fix build need-cc need-programs race-full simcover simulation-nodes simulation-hosts \
+.PHONY: $(QUICK) $(LONG) all verify long fix build need-cc need-programs race-nested race-full host-jobs simcover simulation-nodes simulation-hosts \
 	bench bench-peers mutants
 
 # Tests with deadlines fail on a machine that other checks keep busy.
@@ -145,9 +145,6 @@ full-api:
 full-rest:
 	@$(FULL) $(GO) test -count=1 -timeout 15m -skip '$(LARGER_ELSEWHERE)' $(call all_but,$(ACCEPTANCE) $(HOSTS))
 
-race-nested: need-cc
-	$(call in_each,$(PUBLIC),$(RACE) ./...)
-
 # Two at a time, because most of them wait for other programs.
 nested: need-programs
 	printf '%s\n' $(NESTED) | $(FULL) xargs -P 2 -I DIR $(GO) test -C DIR -count=1 -timeout 8m ./...
@@ -174,10 +171,6 @@ processes:
 	$(ONE_TEST) TestProcessesAreReplacedUnderLoad $(KVSTORE) -kill-for 15s
 	$(LINCHECK) -html "$(CURDIR)/bin/processes" "$(CURDIR)/bin/processes"
 
-# The jobs of an operator on hosts. full-rest runs them with 64 groups.
-host-jobs:
-	$(ONE_TEST) TestEachJobIsOneCommandAndOutlastsKills ./examples/sharded_kv -job-groups 1000
-
 pebble-kills:
 	cd examples/pebble_store && bash "$(CURDIR)/.ci/one-test" TestKillsDuringMovesLoseNothing . -kill-for $(KILLMINUTES)m -timeout $$(($(KILLMINUTES) + 10))m
 
@@ -195,6 +188,13 @@ vet-platforms:
 	GOARCH=arm $(GO) vet ./...
 
 # Checks of any length, and measurements.
+
+# The jobs of an operator on hosts. full-rest runs them with 64 groups.
+host-jobs:
+	$(ONE_TEST) TestEachJobIsOneCommandAndOutlastsKills ./examples/sharded_kv -job-groups 1000
+
+race-nested: need-cc
+	$(call in_each,$(PUBLIC),$(RACE) ./...)
 
 race-full: need-cc need-programs
 	$(RACE) $(SEQUENTIAL)
