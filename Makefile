@@ -1,7 +1,7 @@
 # Each check is one target, and runs alone. Outputs go to bin. See docs/internals/checks.md.
 
 # The steps of verify, which each change must pass.
-QUICK = format tidy vet staticcheck workflows test race lincheck kill manual upgrade
+QUICK = format tidy vet staticcheck workflows test lincheck kill manual upgrade race
 
 # The parts of long.
 LONG = releases full-api full-rest nested simulation explore fuzz processes pebble-kills witness-kills vet-platforms
