@@ -50,6 +50,9 @@ DECIDING = ./internal/core,./internal/core/raftlog,./internal/driver/...,./inter
 SEQUENTIAL = $(SIMULATION) $(addprefix ./internal/,core core/raftlog driver/... host/pulse ops/health procedure proto proto/quorum reach sim \
 	store/quarantine wire/crc32c test/conventions test/manual test/mutants)
 
+# These are slow under the race detector, and other tests start the same goroutines. So race leaves them to race-rest.
+RACE_LATER = $(addprefix ./internal/test/acceptance/,members repair)
+
 # Other parts of long run these tests in larger sizes.
 LARGER_ELSEWHERE = ^Test(Simulation|HostSimulation|Exploration|KilledProcessesLoseNothing|TwoAndAWitnessLoseNothing|.*Are(Replaced|Upgraded)UnderLoad)$$
 
@@ -65,7 +68,7 @@ in_each = for dir in $(1); do echo "in $$dir"; (cd "$$dir" && $(2)) || exit; don
 # $(call all_but,PACKAGES) lists the other packages of the main module.
 all_but = $(filter-out $(shell $(GO) list -e $(1)),$(shell $(GO) list -e ./...))
 
-.PHONY: $(QUICK) $(LONG) all verify long fix build need-cc need-programs race-nested race-full host-jobs simcover simulation-nodes simulation-hosts \
+.PHONY: $(QUICK) $(LONG) all verify long fix build need-cc need-programs race-rest race-full host-jobs simcover simulation-nodes simulation-hosts \
 	bench bench-peers mutants
 
 # Tests with deadlines fail on a machine that other checks keep busy.
@@ -116,7 +119,7 @@ test:
 	$(call in_each,. $(PUBLIC),$(GO) test ./...)
 
 race: need-cc
-	@$(RACE) $(call all_but,$(SEQUENTIAL))
+	@$(RACE) $(call all_but,$(SEQUENTIAL) $(RACE_LATER))
 
 # Runs both simulations, and checks the histories of those runs. They stay, with a page for each register that is not linearizable.
 lincheck:
@@ -193,7 +196,8 @@ vet-platforms:
 host-jobs:
 	$(ONE_TEST) TestEachJobIsOneCommandAndOutlastsKills ./examples/sharded_kv -job-groups 1000
 
-race-nested: need-cc
+race-rest: need-cc
+	$(RACE) $(RACE_LATER)
 	$(call in_each,$(PUBLIC),$(RACE) ./...)
 
 race-full: need-cc need-programs

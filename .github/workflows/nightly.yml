@@ -19,7 +19,7 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/prepare
       # Each run has seeds that no earlier one had. A repeated run keeps its number, and so its seeds.
-      - run: make --keep-going long lincheck host-jobs race-nested RUNS=10000 KILLMINUTES=10 FIRST_SEED=$((1000001 + 10000 * GITHUB_RUN_NUMBER))
+      - run: make --keep-going long lincheck host-jobs race-rest RUNS=10000 KILLMINUTES=10 FIRST_SEED=$((1000001 + 10000 * GITHUB_RUN_NUMBER))
       - uses: actions/upload-artifact@v6
         if: failure()
         with:
