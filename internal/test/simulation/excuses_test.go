@@ -43,7 +43,7 @@ func fault(name string, nodes, hosts percent, mend string) *excuse {
 // Limits of any library.
 var (
 	lostMajority    = limit("lost majority", 25, 35, "data that no majority has cannot be told from data that was never committed; the fault is left out")
-	absentVoter     = limit("promotion beside a dead voter", 0.2, 0.1, "one more voter may raise the majority to all that are left")
+	absentVoter     = limit("promotion beside a dead voter", 0.2, 0.1, "one more voter would raise the majority to all that are left")
 	forgottenVote   = limit("forgotten first vote", 1, 4, "before the log names a disk, an empty one looks the same; the fault is left out")
 	secondCluster   = limit("second cluster", 0.1, 0.1, "initial members that are all empty, and that nobody reaches, see what they saw at the first start")
 	hiddenOlderCopy = limit("older copy without a proof", 0, 5, "it is a valid directory; the host is silenced, and wiped unless it notices")
@@ -278,12 +278,12 @@ func (n *node) excusesIntent() bool {
 		n.excuse(absentVoter, slot.Role == proto.Learner && proto.Votes(slot.Intent.Role) && n.waitsForAbsentVoter())
 }
 
-// waitsForAbsentVoter reports whether a voter is dead for good, and no majority would work with the learner's vote, or the learner is to
-// take the dead one's place.
+// waitsForAbsentVoter reports whether a voter is dead for good, and one more failure would stop the cluster even with the learner's vote. Or
+// the learner is to take the dead one's place.
 func (n *node) waitsForAbsentVoter() bool {
 	next := n.simulation.leader().driver.Configuration()
 	next.Incoming = append(slices.Clone(next.Incoming), n.id)
-	works := func(other *node) bool { return other == n || !other.lost && !other.keptAway }
+	works := func(other *node) bool { return other != n && !other.lost && !other.keptAway }
 	return !n.mayVote(n) && (n.settings.removeDeadAfter > 0 || !n.isQuorum(next, works))
 }
 

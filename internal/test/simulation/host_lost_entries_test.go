@@ -53,6 +53,9 @@ func (r *hostRun) recoverLaggard() error {
 		return nil
 	}
 	n := pick(r.random, members...)
+	if n.isDamaged() { // its recovery is refused, see [node.tryRecovery]
+		return nil
+	}
 	n.host.crash(vfs.CrashKill, 0)
 	return r.loseEntries(g, n.recoverHosted)
 }
