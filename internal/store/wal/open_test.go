@@ -51,10 +51,17 @@ func TestWhatWasReadOnlyOutlastsAPowerCut(t *testing.T) {
 		disk.FailAfter(disk.Operations() + operations)
 		_ = log.Append(Batch{State: []byte("x")}) // the process is killed meanwhile
 		disk = disk.CrashClone(vfs.CrashKill, 0)
-		failing := disk.CrashClone(vfs.CrashKill, 0)
-		failing.FailAfter(failing.Operations())
-		_, _, err = Open(failing, "log", readOnly)
-		require.Error(t, err, "it could not sync")
+		for _, kind := range []vfs.OpKind{vfs.OpSync, vfs.OpSyncDir} {
+			failing := disk.CrashClone(vfs.CrashKill, 0)
+			failing.Inject(func(op vfs.Op) error {
+				if op.Kind == kind {
+					return vfs.ErrIO
+				}
+				return nil
+			})
+			_, _, err = Open(failing, "log", readOnly)
+			require.ErrorIs(t, err, vfs.ErrIO)
+		}
 		_, seen, err := Open(disk, "log", readOnly)
 		require.NoError(t, err)
 		_, left, err := Open(disk.CrashClone(vfs.CrashLose, 0), "log", readOnly)

@@ -106,7 +106,9 @@ func TestFullSpeedLeavesNoDebt(t *testing.T) {
 		c := fixture.StartCluster(t, 3, options)
 		leader := c.Leader()
 		follower, other := c.Others(leader)[0], c.Others(leader)[1]
-		makeLag(c, leader, follower)
+		for range 3 { // more than the later growth of the log pays for
+			makeLag(c, leader, follower)
+		}
 		c.Kill(other)
 		c.Network.Heal()
 		time.Sleep(electionTimeout)
