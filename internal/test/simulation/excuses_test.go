@@ -322,7 +322,7 @@ func (w *ward) excusesUnrest(p *patient) bool {
 		return !p.isQuorum(p.members.committed, func(n *node) bool { return w.isHealthy(n) && (n.driver == nil || !is(n)) })
 	}
 	leader := p.simulation.leader()
-	return w.excuse(fullWitness, p.waitsForData(w.isHealthy)) ||
+	return w.excuse(fullWitness, w.world.Now() <= p.witnessFullAt+electionTimeout) || // its leader learns of room with a heartbeat
 		w.excuse(balancing, w.hosts != nil && w.hosts.sizes.balances && p.isServed()) ||
 		w.excuse(divergedState, needs(func(n *node) bool { return n.driver.IsDiverged() && n.wasShortOfSpace() })) || // it keeps its log
 		w.excuse(lateHandover, leader != nil && !w.isHealthy(leader) && needs(func(n *node) bool { return n.last < leader.driver.Compacted().Index }))

@@ -251,6 +251,8 @@ type patient struct {
 	leader    *node
 	term      proto.Term
 	calmSince time.Duration
+
+	witnessFullAt time.Duration // when its witness was last full, for lack of healthy data members
 }
 
 // load proposes commands at the leader of a group, until isOver says so.
@@ -304,6 +306,9 @@ func (w *ward) checkService() error {
 	for isCalm := false; !isCalm && !w.stop(); w.pass(heartbeatInterval) {
 		isCalm = true
 		for _, p := range patients {
+			if p.waitsForData(w.isHealthy) {
+				p.witnessFullAt = w.world.Now()
+			}
 			switch now := w.world.Now(); {
 			case !w.isRestless(p):
 			case now <= began+recoveryTime:
