@@ -31,8 +31,8 @@ func NewClient() *Client {
 }
 
 // Begin assigns the next sequence number to a command. Members remember only [Window] numbers, so it waits in line
-// while the oldest pending command is that far back. await then receives from the channel, or gives up and reports
-// false. So does Begin, unless the command's turn has come meanwhile.
+// while the oldest pending command is that far back. await does the waiting: it reports whether it has received from
+// the channel. Begin reports false if await gives up before the command's turn.
 func (c *Client) Begin(await func(<-chan struct{}) bool) (sequence, firstAwaited uint64, ok bool) {
 	c.mu.Lock()
 	if c.hasRoom() {
