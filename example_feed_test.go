@@ -54,7 +54,7 @@ func startOver(ctx context.Context, node *raft.Node, to mirror) error {
 	if err := node.RetainLog(ctx, node.Status().AppliedIndex+1); err != nil { // what follows the state must not go meanwhile
 		return err
 	}
-	if _, err := node.ReadIndex(ctx); err != nil { // a diverged member refuses
+	if _, err := node.Read(ctx, raft.ReadOptions{Retry: true}); err != nil { // a diverged member refuses
 		return err
 	}
 	var backup, state bytes.Buffer

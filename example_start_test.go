@@ -31,18 +31,9 @@ func serve(ctx context.Context, config raft.Config, machine raft.StateMachine, k
 	}
 	handler := admin.Handler(node, admin.Options{AllowChanges: true, AllowRestore: true}) // for loopback, unless you set Token
 	go http.Serve(adminPort, http.StripPrefix("/raft", handler))
-	if err := node.Start(ctx); err != nil {
-		return err
-	}
-	// Start your own service here, with node.
-	select {
-	case <-node.Done():
-		return node.Err()
-	case <-ctx.Done():
-		stopping, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-		defer cancel()
-		return node.Stop(stopping) // a leader hands over first
-	}
+	context.AfterFunc(ctx, func() { node.Stop(context.Background()) }) // a leader hands over first
+	// Start your own service here, in a goroutine. Its calls wait until the node runs.
+	return node.Run(context.Background())
 }
 
 func TestServeRunsUntilItsContextEnds(t *testing.T) {

@@ -4,7 +4,7 @@
 // By default everybody who reaches the handler can read it, and only clients on its machine can make the changes that
 // [Options] allow. Set Options.Token to serve operators elsewhere.
 //
-// docs/reference/http.md lists the endpoints, and docs/reference/metrics.md the metrics.
+// docs/reference/admin.md lists the endpoints, and docs/reference/metrics.md the metrics.
 package admin
 
 import (

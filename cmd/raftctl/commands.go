@@ -136,7 +136,7 @@ is deleted once its group has removed it. If no other host can take it, it is on
 that 3 voters are left, or -voters. With -voters, groups with fewer get more. Exits with 1 if a
 group cannot move, and says why. If the command is interrupted, repeat it. It fails for a HOST that
 neither answers nor is a member. -force accepts one, as when a dead host is retired already.
-A witness is never replaced, only removed. See docs/operations/placement.md.`,
+A witness is never replaced, only removed. See docs/operations/hosts.md#add-and-retire-hosts.`,
 		example: "retire host2",
 	},
 	{
@@ -144,7 +144,7 @@ A witness is never replaced, only removed. See docs/operations/placement.md.`,
 		summary: "spread the replicas over the hosts and their zones",
 		details: `Give -addr all hosts, new ones too. Works like "retire", and also deletes the replicas
 that their groups have removed. With -voters, groups that have fewer get more, as they need
-after "restore" or "recover". See docs/operations/placement.md.`,
+after "restore" or "recover". See docs/operations/hosts.md#add-and-retire-hosts.`,
 		example: "rebalance -voters 3",
 	},
 	{
@@ -176,7 +176,7 @@ no majority runs without it, WHICH CAN LOSE ACKNOWLEDGED COMMANDS.`,
 		summary: "make a host hand over all leadership",
 		details: `Waits until the host leads no group. It still votes and serves, and refuses new replicas,
 until "undrain" or a restart. With several addresses, ID says which host is meant.
-See docs/operations/rolling-update.md.`,
+See docs/operations/hosts.md#update-hosts.`,
 		example: "drain host2 -timeout 5m",
 	},
 	{

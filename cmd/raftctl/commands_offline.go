@@ -30,7 +30,7 @@ set or a folder. It exits with 1 after an unfinished restore or adoption. What t
     keep the directory, delete only that replica with "replica delete", and "add" it.
   - They can never elect one: "recover" an undamaged member, or "restore" a backup.
   - This is the last copy: "salvage" its snapshot.
-See docs/operations/damage.md.`,
+See docs/operations/failures.md#damaged-files.`,
 		example: "verify node1.raft",
 	},
 	{
@@ -53,7 +53,7 @@ If the directories are on several machines:
 If the command is interrupted, repeat it.
 A state that has diverged needs -force, and becomes that of the cluster.
 A directory that lacks its snapshot needs -force. That is right only for a state
-machine that keeps its own state. See docs/operations/lost-majority.md.`,
+machine that keeps its own state. See docs/operations/failures.md#lost-majority.`,
 		example: "recover node1.raft node1",
 	},
 	{
@@ -62,7 +62,7 @@ machine that keeps its own state. See docs/operations/lost-majority.md.`,
 		details: `For the last survivor, if its log is damaged. The backup lacks all commands after the
 snapshot, so prefer to "recover" an undamaged member. Changes nothing in DIR, so FILE
 must be outside it. A FILE that exists is treated as by "backup", also with -force.
-See docs/operations/lost-majority.md.`,
+See docs/operations/failures.md#lost-majority.`,
 		example: "salvage node1.raft last.backup",
 	},
 	{

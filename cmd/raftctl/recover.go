@@ -14,7 +14,7 @@ import (
 	"github.com/raft/raft/internal/recovery"
 )
 
-const addTheOthers = "Then start the others without their old data, and add them. If they are hosts, discard only this group's replica, with Host.Delete or raftctl replica delete."
+const addTheOthers = "Then start the others without their old data, and add them."
 
 func (t *tool) recover(ctx context.Context) error {
 	if recovery.IsHostDir(t.args[0]) || isBackupArgument(t.args[0]) {

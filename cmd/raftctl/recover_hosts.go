@@ -59,12 +59,19 @@ func (t *tool) recoverHosts(ctx context.Context) error {
 	if len(dirs) < len(survivors) {
 		rows = append(rows, row{"Run this command with the same files for each of the other directories, before you start any host."})
 	}
-	rows = append(rows, row{"Start the hosts, and any new ones. Then give each group its voters back: raftctl rebalance -voters 3"})
-	if len(plan.Lost) > 0 {
-		rows = append(rows, row{fmt.Sprintf("Unless new hosts take the ids of the lost ones, run this instead: raftctl retire %s -voters 3",
-			strings.ReplaceAll(joinIDs(plan.Lost), ",", " "))})
+	return errors.Join(t.print(plan, append(rows, stepsAfterRecovery(plan.Lost)...)...), unrecovered(plan))
+}
+
+// stepsAfterRecovery says how the groups get their voters back. The usual case comes first.
+func stepsAfterRecovery(lost []raft.NodeID) []row {
+	const start, rebalance = "Start the hosts, and any new ones. Then give each group its voters back: ", "raftctl rebalance -voters 3"
+	if len(lost) == 0 {
+		return []row{{start + rebalance}}
 	}
-	return errors.Join(t.print(plan, rows...), unrecovered(plan))
+	return []row{
+		{start + "raftctl retire " + strings.ReplaceAll(joinIDs(lost), ",", " ") + " -voters 3 -force"},
+		{"If new hosts take the ids of the lost ones, run this instead: " + rebalance},
+	}
 }
 
 // readSurvivors reads the arguments: directories, and files that describe hosts. The description in a file prevails, because

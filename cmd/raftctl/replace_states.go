@@ -54,7 +54,7 @@ func (t *tool) replaceStates(ctx context.Context) error {
 			err = t.replaceStateOf(ctx, f, backups[i])
 		}
 		if err != nil {
-			return fmt.Errorf("group %d: %w. That concerns only this group", backups[i].Group, err)
+			return fmt.Errorf("group %d: %w", backups[i].Group, err)
 		}
 		return nil
 	})

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 
 	"github.com/raft/raft"
 )
@@ -14,11 +13,5 @@ func (s *server) move(ctx context.Context, group raft.GroupID, from raft.NodeID,
 	if !ok {
 		return errNoReplica
 	}
-	if err := node.AddVoter(ctx, to); err != nil {
-		return err
-	}
-	if err := node.RemoveMember(ctx, from); !errors.Is(err, raft.ErrUnknownMember) {
-		return err
-	}
-	return nil // an earlier call has removed it
+	return node.ReplaceMember(ctx, from, to)
 }

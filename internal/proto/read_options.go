@@ -7,7 +7,7 @@ import (
 // ReadLevel says what a read may miss and what it relies on.
 type ReadLevel uint8
 
-// The levels of reads. docs/guide/reads.md has a table of what each guarantees and costs.
+// The levels of reads. docs/guide/writes-and-reads.md has a table of what each guarantees and costs.
 const (
 	ReadLinearizable ReadLevel = 0 // sees everything committed when it began; relies on the leader's clock if that has Config.LeaseReads
 	ReadConfirmed    ReadLevel = 1 // the same, without relying on any clock

@@ -28,9 +28,9 @@ func TestLinksResolve(t *testing.T) {
 
 // Comments, messages, alerts and scripts name a page by its path from the root.
 func TestPagesNamedInAnyFileExist(t *testing.T) {
-	page := regexp.MustCompile(`\bdocs/[\w/-]*\w(\.\w+)?(#[\w-]+)?`)
+	page := regexp.MustCompile(`\b(docs/[\w/-]*\w(\.\w+)?|(SECURITY|UPGRADING|CONTRIBUTING|CHANGELOG)\.md)(#[\w-]+)?`)
 	walk(t, ".", true, func(name string) {
-		if text := read(t, name); strings.Contains(text, "docs/") {
+		if text := read(t, name); strings.Contains(text, "docs/") || strings.Contains(text, ".md") {
 			for _, link := range page.FindAllString(text, -1) {
 				checkLink(t, name, link)
 			}

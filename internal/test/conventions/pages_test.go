@@ -12,19 +12,31 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+// codeBlock matches a fenced block, at any indentation, with its language.
+var codeBlock = regexp.MustCompile("(?s)```(\\w*)\n.*?```")
+
+// Go code in a block with another label would escape TestShownCodeRuns.
+func TestGoCodeIsLabelled(t *testing.T) {
+	for _, name := range pages(t) {
+		for _, block := range codeBlock.FindAllStringSubmatch(read(t, name), -1) {
+			if block[1] != "go" {
+				assert.NotRegexp(t, ` := |\bfunc \w*\(`, block[0], name)
+			}
+		}
+	}
+}
+
 var goBlock = regexp.MustCompile("(?s)```go\n(.*?)```")
 
 // Go code in pages and in the package comment comes from the examples, which are compiled
 // and run.
 func TestShownCodeRuns(t *testing.T) {
-	examples := read(t, "example_test.go") + read(t, "example_members_test.go") + read(t, "examples/counter/main.go") + read(t, "examples/counter/cluster_test.go") + read(t, "fromhashicorp/example_test.go") + read(t, "examples/kv_store/http.go")
-	examples += read(t, "example_start_test.go") + read(t, "example_feed_test.go") + read(t, "admin/example_test.go") + read(t, "examples/many_groups/main.go")
-	for _, name := range []string{"clock.go", "service.go", "service_test.go", "table_test.go"} {
-		examples += read(t, "examples/lock_service/"+name)
-	}
-	for _, name := range []string{"commit.go", "delete.go", "machine.go", "move.go", "rafttest_test.go", "read.go", "restore.go", "snapshot.go", "store.go", "write.go"} {
-		examples += read(t, "examples/pebble_store/"+name)
-	}
+	var examples string
+	walk(t, ".", true, func(name string) {
+		if strings.HasSuffix(name, ".go") && (strings.HasPrefix(name, "examples/") || strings.HasPrefix(path.Base(name), "example_")) {
+			examples += read(t, name)
+		}
+	})
 	for _, name := range pages(t) {
 		for _, block := range goBlock.FindAllStringSubmatch(read(t, name), -1) {
 			checkShown(t, name, block[1], examples)
@@ -133,12 +145,18 @@ func TestIndexListsThePages(t *testing.T) {
 	}
 }
 
-// An operator looks an alert, a log line or a reason up by its exact words.
-func TestTroubleshootingQuotesTheAlertsAndTheCode(t *testing.T) {
-	advice, rest, _ := strings.Cut(read(t, "docs/operations/troubleshooting.md"), "\n## By log line\n")
-	lines, alerts, _ := strings.Cut(rest, "\n## By alert\n")
-	assert.ElementsMatch(t, captures(`alert: (\w+)`, read(t, "admin/alerts.yml")), captures("`(Raft\\w+)`", alerts))
+// Each alert says where to read on. TestPagesNamedInAnyFileExist follows those links.
+func TestEachAlertHasARunbook(t *testing.T) {
+	alerts := strings.Split(read(t, "admin/alerts.yml"), "- alert: ")[1:]
+	require.NotEmpty(t, alerts)
+	for _, alert := range alerts {
+		assert.Regexp(t, `\n +runbook: \S+\.md#\S+\n`, alert)
+	}
+}
 
+// An operator looks a log line or a reason up by its exact words.
+func TestTroubleshootingQuotesTheCode(t *testing.T) {
+	advice, lines, _ := strings.Cut(read(t, "docs/operations/troubleshooting.md"), "\n## By log line\n")
 	var code strings.Builder
 	walk(t, "internal", false, func(name string) {
 		if strings.HasSuffix(name, ".go") && !strings.HasSuffix(name, "_test.go") {

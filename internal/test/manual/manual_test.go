@@ -23,7 +23,7 @@ import (
 const (
 	root         = "../../.."
 	pagesDir     = root + "/docs/operations/"
-	practicePage = "practice.md"
+	practicePage = "deploy.md" // its first block starts the practice cluster
 	script       = "examples/practice.sh"
 )
 
@@ -36,17 +36,17 @@ func TestCommandsOfTheManual(t *testing.T) {
 	programs := t.TempDir()
 	for _, page := range pages {
 		t.Run(page, func(t *testing.T) {
-			steps := stepsOf(t, practicePage)
+			blocks := blocksOf(t, page)
 			if page != practicePage { // which runs first and alone, and builds the programs for all
 				t.Parallel()
-				steps = append(steps, stepsOf(t, page)...)
+				blocks = slices.Insert(blocks, 0, blocksOf(t, practicePage)[0])
 			}
 			dir, ports := t.TempDir(), freePorts(t)
 			local := filepath.Join(dir, "practice.sh")
 			text := strings.ReplaceAll(ports.Replace(read(t, filepath.Join(root, script))), "$practice/bin", programs)
 			require.NoError(t, os.WriteFile(local, []byte(text), 0o600))
 			sh := startShell(t, dir)
-			for _, s := range steps {
+			for _, s := range slices.Concat(blocks...) {
 				s.command = strings.ReplaceAll(ports.Replace(s.command), script, local)
 				s.output = ports.Replace(s.output)
 				sh.follow(t, s)
@@ -77,8 +77,10 @@ type step struct{ command, output string }
 
 var consoleBlock = regexp.MustCompile("(?s)```console\n(.*?) *```")
 
-func stepsOf(t *testing.T, page string) (steps []step) {
+// blocksOf returns the steps of each console block of a page.
+func blocksOf(t *testing.T, page string) (blocks [][]step) {
 	for _, block := range consoleBlock.FindAllStringSubmatch(read(t, pagesDir+page), -1) {
+		var steps []step
 		for line := range strings.Lines(block[1]) {
 			if command, ok := strings.CutPrefix(strings.TrimSpace(line), "$ "); ok {
 				steps = append(steps, step{command: command})
@@ -86,8 +88,9 @@ func stepsOf(t *testing.T, page string) (steps []step) {
 				steps[len(steps)-1].output += line
 			}
 		}
+		blocks = append(blocks, steps)
 	}
-	return steps
+	return blocks
 }
 
 var (
@@ -111,7 +114,7 @@ func pagesWithCommands(t *testing.T) []string {
 	require.NoError(t, err)
 	pages := []string{practicePage}
 	for _, file := range files {
-		if file.Name() != practicePage && len(stepsOf(t, file.Name())) > 0 {
+		if file.Name() != practicePage && len(blocksOf(t, file.Name())) > 0 {
 			pages = append(pages, file.Name())
 		}
 	}

@@ -168,7 +168,7 @@ func TestRestoreIsRefusedWhileFollowersLackInodes(t *testing.T) {
 	})
 }
 
-// The ways of docs/operations/full-disk.md to shrink the state of a full cluster.
+// The ways of docs/operations/failures.md#full-disk to shrink the state of a full cluster.
 
 // resize gives a file on each volume a size.
 func (c *volumeCluster) resize(name string, size int) {
