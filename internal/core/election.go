@@ -75,6 +75,9 @@ func (c *Core) startPreElection(now time.Duration) {
 // of its own configuration, does not count itself, and hands over once it has committed an entry (§4.2.2).
 //
 // It does not wait for its turn, because the candidate has had one.
+//
+// Each such refusal passes the election to a more up-to-date log, so the chain ends with a winner. That needs a majority
+// of the last committed configuration, and of each later one that is in force on a connected node.
 func (c *Core) campaignInstead(now time.Duration, candidate proto.NodeID) {
 	isOtherIncarnation := c.isMember(c.settings.ID, nil) && !c.Counts(c.configuration)
 	if c.role != proto.Follower || c.MayLead() || isOtherIncarnation || c.ending != nil || c.conditions.Obstacle != "" {

@@ -9,6 +9,10 @@ import (
 
 // failover is a follower's state for replacing a leader before the election timeout, once the
 // transport has seen that leader's process end. docs/internals/departures.md explains why this is safe.
+//
+// The evidence is closed connections and then a refused one. Without it the usual election wait applies: if the leader's
+// machine fails, its process freezes, a proxy or socket activation keeps its port open, or the majority needs a voter with
+// another transport. Windows retries a refused connect for about 2 s, so a shorter transport timeout hides the refusal.
 type failover struct {
 	term    proto.Term    // of the last heartbeat
 	watches bool          // the leader of that term uses no lease

@@ -9,6 +9,9 @@ import (
 
 // What only the stored data of earlier releases needs: the blanks in an entry 1 that initial members of version 0.4.0 have
 // written without each other's consent. A blank matches any incarnation that has begun with that entry.
+//
+// This is safe because two majorities still share an id. That member forgets a promise only if it loses its data, and an empty
+// node matches no blank. An entry that fills in blanks keeps the ids, so the majorities before and after it share an incarnation.
 
 // Bootstrap returns the state with which such an initial member has started: entry 1 of term 1, committed, with all
 // members sorted by ID. Its bytes are the same on all of them.

@@ -14,4 +14,28 @@
 //   - What callers pass and get: read_options.go, result.go, status.go, role.go, readiness.go.
 //   - Errors: errors.go, error_causes.go, advice.go, and their codes on the wire in error_codes.go.
 //   - Shared by all: limits.go, sorted_keys.go.
+//
+// # Stored records
+//
+// Each is one flat MessagePack array, encoded like a message. Empty fields at its end may be missing.
+// docs/internals/formats.md has the other records. A [HardState] is
+//
+//	[ID, Term, VotedFor, Incarnation, Fingerprint, Contacts, index and data of the last configuration,
+//	 earlier configurations, Joined, Removed, VotedDisk, unused flag, Learned]
+//
+// and the bytes of [Learned] in it are
+//
+//	[KnownMembers, unused list, LastUse (Cluster, Address),
+//	 FormerCluster (Cluster, Address, Fingerprint, Term, Last),
+//	 Divergence (At, Version, IsUncertain, AgreedAt, VoidUpTo), AcceptedAt, AskedBy, IsAlone, KeepsSessions,
+//	 askedBefore, Consent (Fingerprint, Members, Attempt), IsBound, FirstName, DismissedAt, Inviter, InviterAddress,
+//	 Retention (From, Lost, KnownUpTo, Repeats), HasSyncedCommands, SplitAt, RecoveredFrom, Quiet]
+//
+// The [SnapshotMetadata] in a file is
+//
+//	[index and data of the configuration, sessions, details of refusals]
+//
+// The file named cluster holds a [ClusterRecord], followed by a CRC-32C:
+//
+//	[Fingerprint, Founding, Divergence (as above), LastUse (as above)]
 package raft

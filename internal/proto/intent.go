@@ -7,7 +7,7 @@ import (
 )
 
 // Intent is what a configuration says about the future of a member or a vacancy. It never changes what
-// counts: only Member.Role and the named incarnation do.
+// counts: only Member.Role and the named incarnation do. A demotion is an intent too, so that a request to join does not undo it.
 type Intent struct {
 	Role     MemberRole // Voter: it is promoted once it has caught up; Learner: it was demoted; 0: it stays what it is
 	Stage    Stage

@@ -36,6 +36,7 @@ type Budgets struct {
 }
 
 // maxSnapshots is how many snapshots a host writes at once, how many it sends, and how many it receives.
+// Backups, checksums and a live restore do not wait for a slot.
 const maxSnapshots = 4
 
 // MaxElections is how many elections the replicas of a host begin at once.

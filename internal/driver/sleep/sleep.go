@@ -2,8 +2,8 @@
 // until the link ends or one of them says that it is awake. Each says so as soon as a heartbeat or its answer would differ
 // from the last one.
 //
-// Sleep replaces timers, never evidence. A pulse only moves the time of the last contact. It answers no round, so it
-// neither confirms a read nor renews a lease.
+// A pulse only moves the time of the last contact. It answers no round of heartbeats, so it neither confirms a read nor
+// renews a lease. A mistake here can therefore delay an election, but cannot cause a stale read.
 package sleep
 
 import (
