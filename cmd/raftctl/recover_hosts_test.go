@@ -49,7 +49,7 @@ func TestTwoOfFourHostsAreLost(t *testing.T) {
 				s.run(lines[0]+" -dry-run -o json", 0, `{"lost":\["c","d"\],"groups":\[{"group":1,"has_majority":true},{"group":2,"survivor":"a"}`)
 				s.run(lines[0], exitFailed, plan+".*not confirmed")
 				for _, line := range lines {
-					s.run(line+" -yes", 0, "raftctl retire c d -voters 3")
+					s.run(line+" -yes", 0, "back: raftctl retire c d -voters 3 -force\nIf new hosts .*: raftctl rebalance -voters 3\n")
 				}
 				s.run("recover a b", 0, "nothing to recover")
 				r.up("abe")

@@ -252,9 +252,9 @@ tests:
         eval_time: 25m
         exp_alerts:
           - exp_labels: {severity: warning, node: machine-7, exported_node: a}
-            exp_annotations: {summary: a cannot serve. Its /readyz says why.}
+            exp_annotations: {summary: a cannot serve. Its /readyz says why., runbook: "docs/operations/troubleshooting.md#readyz-fails"}
           - exp_labels: {severity: warning, node: b}
-            exp_annotations: {summary: b cannot serve. Its /readyz says why.}
+            exp_annotations: {summary: b cannot serve. Its /readyz says why., runbook: "docs/operations/troubleshooting.md#readyz-fails"}
   # Hosts with 100 groups. Only on b does each group see more than four leaders.
   - interval: 1m
     input_series:
