@@ -1,4 +1,4 @@
-# Each check is one target, and runs alone. Outputs go to bin. See docs/internals/checks.md.
+# Each check is one target, and runs alone. Outputs go to bin. See docs/internals/testing.md.
 
 # The steps of verify, which each change must pass.
 QUICK = format tidy vet staticcheck workflows test lincheck kill manual upgrade race
@@ -7,6 +7,7 @@ QUICK = format tidy vet staticcheck workflows test lincheck kill manual upgrade 
 LONG = releases full-api full-rest nested simulation explore fuzz processes pebble-kills witness-kills vet-platforms
 
 # The tag of each release whose programs and peers are served, or its commit if it has none. The newest comes first.
+# Releases up to 0.4.0 have no tags, so the changelog names their commits too, and fromhashicorp requires a pseudo-version.
 RELEASES = c1eda191
 
 GO           ?= go
@@ -118,6 +119,7 @@ workflows:
 test:
 	$(call in_each,. $(PUBLIC),$(GO) test ./...)
 
+# The packages with goroutines or locks, in small sizes.
 race: need-cc
 	@$(RACE) $(call all_but,$(SEQUENTIAL) $(RACE_LATER))
 
@@ -129,22 +131,27 @@ lincheck:
 	$(ONE_TEST) TestHostSimulation $(SIMULATION) -sim.first=$(FIRST_SEED) -sim.seeds=$(HISTORIES) -sim.histories="$(CURDIR)/bin/histories"
 	$(LINCHECK) -html "$(CURDIR)/bin/histories" "$(CURDIR)/bin/histories"
 
+# Each fault of processes and of witness-kills once.
 kill:
 	$(ONE_TEST) TestKilledProcessesLoseNothing $(KVSTORE)
 	$(MAKE) witness-kills KILLMINUTES=0
 
+# The commands in the pages on operations, on real processes.
 manual:
 	@bash .ci/need curl curl
 	$(ONE_TEST) TestCommandsOfTheManual ./internal/test/manual
 
+# A rolling upgrade from the latest release, and that fromhashicorp requires that release.
 upgrade:
 	bash .ci/release $(firstword $(RELEASES)) requirement nodes
 
 # The parts of long.
 
+# The tests of nodes and hosts through the public API, in full sizes.
 full-api:
 	$(FULL) $(GO) test -count=1 -timeout 15m $(ACCEPTANCE) $(HOSTS)
 
+# All other packages, in full sizes.
 full-rest:
 	@$(FULL) $(GO) test -count=1 -timeout 15m -skip '$(LARGER_ELSEWHERE)' $(call all_but,$(ACCEPTANCE) $(HOSTS))
 
@@ -168,20 +175,23 @@ fuzz:
 	done; \
 	[ $$count -gt 0 ] || { echo "there is no fuzz target"; exit 1; }
 
+# Real processes are killed, frozen and wiped under load, and then replaced. The histories must be linearizable.
 processes:
 	rm -rf bin/processes
 	$(ONE_TEST) TestKilledProcessesLoseNothing $(KVSTORE) -kill-for $(KILLMINUTES)m -histories "$(CURDIR)/bin/processes" -timeout $$((2 * $(KILLMINUTES) + 10))m
 	$(ONE_TEST) TestProcessesAreReplacedUnderLoad $(KVSTORE) -kill-for 15s
 	$(LINCHECK) -html "$(CURDIR)/bin/processes" "$(CURDIR)/bin/processes"
 
+# Hosts of the store on Pebble are killed while replicas move.
 pebble-kills:
 	cd examples/pebble_store && bash "$(CURDIR)/.ci/one-test" TestKillsDuringMovesLoseNothing . -kill-for $(KILLMINUTES)m -timeout $$(($(KILLMINUTES) + 10))m
 
-# The test has each of its faults once, however short the time.
+# Two data members and a witness are killed and wiped. The test has each of its faults once, however short the time.
 witness-kills:
 	$(ONE_TEST) TestTwoAndAWitnessLoseNothing $(KVSTORE) -kill-for $(KILLMINUTES)m -histories "$(CURDIR)/bin/witness" -timeout $$(($(KILLMINUTES) + 10))m
 	$(LINCHECK) -html "$(CURDIR)/bin/witness" "$(CURDIR)/bin/witness"
 
+# The nodes, hosts and programs of each release, with this checkout.
 releases:
 	for release in $(RELEASES); do bash .ci/release $$release || exit; done
 

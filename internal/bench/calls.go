@@ -6,6 +6,8 @@ import (
 )
 
 // The rows of calls propose as a service does: each call has its own deadline, and may come to any member.
+// A command counts once it is applied on the member that was called. The allocations include those of each call's context.
+// With 256 groups, at most four commands can share a forwarded call, so forwarding costs more than between nodes.
 
 // site is where the callers of a row are.
 type site string

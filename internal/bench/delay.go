@@ -9,6 +9,7 @@ import (
 
 // delayedDialer returns a dialer whose connections add roundTrip to each exchange. The whole
 // delay is in one direction, so that an exchange waits for one inexact timer and not for two.
+// That timer may add about 1 ms. The delay is in the process, so TCP's own window does not see it.
 func delayedDialer(roundTrip time.Duration) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, address string) (net.Conn, error) {
 		conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)

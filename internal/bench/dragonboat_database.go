@@ -34,7 +34,7 @@ func (d dragonboatDatabase) RecoverFromSnapshot(r io.Reader, _ <-chan struct{}) 
 }
 
 // dragonboatDatabaseHost compacts its log only on request. Otherwise it would drop the entries that a newcomer needs
-// after a long restore, and would send one snapshot after another.
+// after a long restore, and would send one snapshot after another. So its log has no bound during a move.
 type dragonboatDatabaseHost struct {
 	dragonboatHost
 	database *database

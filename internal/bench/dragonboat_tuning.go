@@ -16,7 +16,17 @@ type dragonboatTuning struct {
 	soft  map[string]int // the "soft settings" that differ from the defaults
 }
 
-// dragonboatTuningFor returns the best setting that was found for a row. README.md lists the trials.
+// dragonboatTuningFor returns the best setting that was found for a row, on 2 CPUs. These were tried with 1 to 1,000 groups:
+//
+//   - Tan or Pebble. Tan is fastest with one group, and Pebble with 16. Tan reserves too much disk to try it with hundreds.
+//   - A Pebble buffer of 4, 64 or 128 MiB. The default of 128 MiB favours dragonboat, because a short cell seldom flushes it.
+//   - The default queues and connections, or short queues and one connection to each host. The latter are mostly faster.
+//   - 1, 2 or 4 workers, and 1 or 2 logs. More than one gains nothing.
+//   - Entry slices of 4 to 512. The fastest are 8 with 256 groups, and 64 with 1,000.
+//   - A NodeReloadMillisecond of 5,000. It gains nothing under load, but saves idle CPU.
+//
+// Equal trials differ by up to a third, so close alternatives may be as good. The rows of sleeping groups have
+// settings that save memory. Dragonboat takes no periodic snapshots in any row, while this library does.
 func dragonboatTuningFor(o options) dragonboatTuning {
 	groups := o.Groups
 	if groups == 0 { // the default queues refuse the commands of 4096 callers

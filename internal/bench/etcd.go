@@ -25,7 +25,7 @@ type etcdNode struct {
 	async    bool
 	forwards bool
 	tick     time.Duration
-	keep     uint64 // applied entries that stay in memory
+	keep     uint64 // applied entries that stay in memory; this choice is part of etcd's peak memory
 
 	raw     *raft.RawNode
 	memory  *raft.MemoryStorage

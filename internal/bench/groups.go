@@ -12,6 +12,9 @@ import (
 
 // loadHosts measures commands in many groups. Each host is a process with its share of the callers. This process
 // only leads them through the steps, so that all measure at the same time.
+//
+// Latencies are those of all callers together. CPU, allocations and peak memory are sums over the hosts. The rate falls
+// with the number of groups, because fewer commands share a round of messages.
 func (t task) loadHosts(ctx context.Context, s samples) error {
 	hs, err := t.startHosts(ctx)
 	if err != nil {

@@ -60,6 +60,10 @@ func (s hashicorpSnapshot) Persist(sink raft.SnapshotSink) error {
 func (hashicorpSnapshot) Release() {}
 
 // hashicorpConfig translates options.
+//
+// With short timeouts a follower's timer runs for 150 to 300 ms, as in the other libraries. But hashicorp/raft does not
+// restart the timer on contact. It only checks at each expiry whether the last contact is 150 ms old, and so notices
+// a lost leader after 150 to 450 ms.
 func hashicorpConfig(o options, logger hclog.Logger) *raft.Config {
 	config := raft.DefaultConfig()
 	config.LocalID = raft.ServerID(fmt.Sprint(o.Node))

@@ -15,6 +15,10 @@ import (
 // terms, elections, log matching or catching up. Node 0 leads. Its disk writer and its two senders each take
 // all entries appended since their last batch. All three nodes write them to a file and sync. An entry is
 // done once two nodes have it on disk and the leader has applied it.
+//
+// A library can beat the limit. With many callers it may gather larger batches, and with few it may ask only one
+// follower. In return the limit overwrites files that exist, while the logs of the libraries first grow into new space,
+// where a sync is slower.
 
 // A connection begins with a byte that says what it is for.
 const (

@@ -3,7 +3,8 @@
 //
 //	go run . [-rows REGEXP] [-rounds 7] [-dir DIR] [-ours JSON] [-list]
 //
-// It prints Go's benchmark format, which benchstat summarizes. README.md explains what is measured.
+// It prints Go's benchmark format, which benchstat summarizes. README.md says how to read it, and why the
+// comparison is fair. Cells inherit the environment, with GOGC, GOMEMLIMIT and GODEBUG.
 package main
 
 import (

@@ -7,7 +7,11 @@ import (
 	"time"
 )
 
-// move measures how a fourth host gets a replica of a large state.
+// move measures how a fourth host gets a replica of a large state. The time runs from the call that adds the member until
+// [moveProgress] finds that it has caught up. The hosts are polled every 20 ms.
+//
+// A move takes longer than a pipe, because the receiver restores a state only once that is whole and durable. All
+// four hosts also share the CPUs and one disk.
 func (t task) move(ctx context.Context, s samples) error {
 	return t.withLoadedHosts(ctx, func(hs *hosts) error {
 		during, err := t.underLoad(ctx, hs, s, func() error { return t.timeMove(ctx, hs, s) })

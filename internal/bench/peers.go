@@ -11,11 +11,11 @@ type peerName string
 
 const (
 	ours           peerName = "ours"
-	hashicorpWAL   peerName = "hashicorp-wal"
-	etcdSync       peerName = "etcdraft"
-	etcdAsync      peerName = "etcdraft-async"
-	dragonboatTan  peerName = "dragonboat-tan"
-	dragonboatBest peerName = "dragonboat"
+	hashicorpWAL   peerName = "hashicorp-wal"  // hashicorp/raft with raft-wal
+	etcdSync       peerName = "etcdraft"       // etcd's raft and log, in a host program that sends while it writes
+	etcdAsync      peerName = "etcdraft-async" // the same with asynchronous storage writes
+	dragonboatTan  peerName = "dragonboat-tan" // dragonboat with tan, its own log
+	dragonboatBest peerName = "dragonboat"     // in the rows with hosts, see [dragonboatTuningFor]
 
 	// These are baselines, and no rivals.
 	limit           peerName = "limit"            // see limit.go
@@ -52,7 +52,7 @@ type options struct {
 	Groups        int      // on a host, which then has groupElectionTimeout and groupHeartbeat; 0 for a node
 	Sleeps        bool     // idle groups should sleep, and the host is a [sleeper]
 	Bytes         int      // of a command: a hint for tuning
-	ShortTimeouts bool     // elections after 150 to 300 ms, instead of the peer's own choice
+	ShortTimeouts bool     // elections after 150 to 300 ms, instead of the peer's own choice; but see [hashicorpConfig]
 	Forward       bool     // followers forward commands
 
 	// Only this library has the others.

@@ -11,7 +11,9 @@ import (
 	"time"
 )
 
-// rolling measures how long writes pause while one leader after another is stopped and started again.
+// rolling measures how long writes pause while one leader after another is stopped and started again. Callers write through
+// the members that are up. A sample is the longest time between two acknowledged writes, from just before Stop until
+// the node has caught up.
 func (t task) rolling(ctx context.Context, s samples) error {
 	c, err := t.openCluster(ctx)
 	if err != nil {

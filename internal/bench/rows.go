@@ -70,7 +70,7 @@ const (
 	gib = 1 << 30
 )
 
-// rows are those of docs/reference/performance.md, in its order.
+// rows are all that can be measured. docs/reference/performance.md shows some of them.
 var rows = []row{
 	{Kind: calls, Bytes: 128, Callers: 256, On: onLeader, With: noFeature, Peers: libraries},
 	{Kind: calls, Bytes: 128, Callers: 256, On: onLeader, With: session, Peers: alone},

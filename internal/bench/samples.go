@@ -18,9 +18,9 @@ const (
 	p99         unit = "p99-ns"
 	cpuTime     unit = "cpu-ns/op"
 	allocations unit = "allocs/op"
-	peakMemory  unit = "peak-B"      // resident
-	otherCores  unit = "other-cores" // CPUs that other processes were using
-	failures    unit = "failures"    // operations that returned an error; only if there were any
+	peakMemory  unit = "peak-B"      // resident, since the process started
+	otherCores  unit = "other-cores" // CPUs that other processes and kernel threads were using
+	failures    unit = "failures"    // operations that returned an error, also in the warm-up; only if there were any
 )
 
 // outage is a time without service: in an election, in a rolling update, or under a sick leader. It may be 0, which
@@ -32,12 +32,12 @@ const (
 	createTime     unit = "create-ns"  // until each group has taken a write
 	gaveUp         unit = "gave-up-ns" // after which the groups were still not created
 	idleCPU        unit = "idle-%core"
-	residentMemory unit = "resident-B/replica"
-	liveMemory     unit = "live-B/replica" // heap and stacks
+	residentMemory unit = "resident-B/replica" // after garbage is collected and free pages are returned
+	liveMemory     unit = "live-B/replica"     // heap and stacks
 	peakResident   unit = "peak-B/replica"
 	descriptors    unit = "descriptors" // that a host has beyond those without groups
-	asleepWrite    unit = "asleep-ns"
-	awakeWrite     unit = "awake-ns"
+	asleepWrite    unit = "asleep-ns"   // the median write to a sleeping group
+	awakeWrite     unit = "awake-ns"    // the median of the next write
 	wakeFactor     unit = "asleep/awake"
 	recoverTime    unit = "recover-ns" // from the kill of a host until each group has taken a write
 )
@@ -53,7 +53,7 @@ const (
 	p99Before      unit = "p99-before-ns"
 	senderHeap     unit = "sender-heap-B" // the peak of the live heap
 	receiverHeap   unit = "receiver-heap-B"
-	idlePipeTime   unit = "idle-pipe-ns"
+	idlePipeTime   unit = "idle-pipe-ns" // without writes; the moveTime of a pipe is beside them
 	pipeHeap       unit = "pipe-heap-B"
 	writtenPerByte unit = "written/proposed" // bytes
 )

@@ -15,11 +15,11 @@ import (
 
 // The lasting faults of a leader whose process runs on.
 const (
-	smallMTU     fault = "mtu"
-	lowBandwidth fault = "bandwidth"
-	deaf         fault = "deaf"
-	slowDisk     fault = "disk"
-	slowApply    fault = "apply"
+	smallMTU     fault = "mtu"       // its link drops packets above 1,400 bytes
+	lowBandwidth fault = "bandwidth" // it sends at 1 Mbit/s, a sixth of what the load needs
+	deaf         fault = "deaf"      // it receives nothing
+	slowDisk     fault = "disk"      // each sync takes 2 s
+	slowApply    fault = "apply"     // each command takes 100 ms to apply
 )
 
 // illnesses has the command that makes each fault, in the namespace of the cell. PORT is the leader's port of the
@@ -40,7 +40,10 @@ const (
 )
 
 // sickLeader measures for how long three processes, each in its own network namespace, serve no caller after their
-// leader has fallen ill.
+// leader has fallen ill. Each library has its default timeouts: 0.5 s for elections in this one, and 1 s in the others.
+// An outage as long as the row's Duration means that service had not returned.
+//
+// It needs user namespaces, ip, tc and strace, and no root.
 func (t task) sickLeader(ctx context.Context, s samples) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()

@@ -11,7 +11,8 @@ import (
 // creationLimit is how long a library gets to create the groups of a row. One that takes longer has no other figures.
 const creationLimit = 100 * time.Second
 
-// uptime is how long the hosts have run one group when they create the others.
+// uptime is how long the hosts have run one group when they create the others. On empty hosts of this library, new groups
+// would first wait for about four election timeouts.
 const uptime = 8 * groupElectionTimeout
 
 // sleep measures groups that are idle most of the time: their creation, their cost, and how they wake.

@@ -50,6 +50,7 @@ func (h *hostProcess) survive(ctx context.Context) (wroteAt time.Time, err error
 }
 
 // pollPerGroup sets the pause between two looks at all groups, so that looking takes a small, fixed share of the CPU.
+// A measured time may be too long by two such pauses.
 const pollPerGroup = 5 * time.Microsecond
 
 // writeToAll proposes a command wherever this host leads, until each replica has applied more than h.commands. It
@@ -95,6 +96,9 @@ func (h *hostProcess) rest(ctx context.Context) error {
 
 // weigh measures the memory of the whole process and the descriptors that the groups have added. An idle process
 // takes minutes to collect its garbage and to return the pages, so weigh has it do that at once.
+//
+// Each figure of memory is divided by the groups. The program links four libraries, and with 1,000 groups its code is a
+// large part of the resident memory. The peak comes while the groups are created. The descriptors include connections.
 func (h *hostProcess) weigh() error {
 	runtime.GC() // what a sync.Pool holds outlasts one collection
 	debug.FreeOSMemory()
@@ -120,6 +124,9 @@ const forcedCollection = 2 * time.Minute
 
 // idle measures the CPU of a host that has nothing to do, and returns it with the results of weigh. If no collection
 // has happened meanwhile, it times one and adds its share.
+//
+// The figure misses this library's scrub, which runs once in 120 election timeouts. The hosts also share a wall clock,
+// so their heartbeats leave together. Without that an idle host takes about 0.15 % of a core more.
 func (h *hostProcess) idle(ctx context.Context) (samples, error) {
 	from := usageNow()
 	err := pause(ctx, h.Row.duration())

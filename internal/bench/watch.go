@@ -32,6 +32,9 @@ func watch(look func()) (stop func()) {
 
 // watchHeap follows the live Go heap, which each garbage collection determines. stop returns its peak in bytes. It
 // forces one collection, so that a process that has had none still gets a figure.
+//
+// A peak between two collections is missed. The heap is that of the whole process, so it is an upper bound for the
+// library's. With cgo, Pebble keeps its memtables and its cache outside it.
 func watchHeap() (stop func() uint64) {
 	var peak uint64
 	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}

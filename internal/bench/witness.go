@@ -21,7 +21,8 @@ const (
 	stepPeaks step = "peaks" // of the witness, since its start
 )
 
-// peaks are the most bytes that the process of a witness has used.
+// peaks are the most bytes that the process of a witness has used. Memory is resident, and includes the code of the
+// other libraries, so the row also reports it at the start. Disk is the space allocated to its directory.
 type peaks struct{ Memory, Disk uint64 }
 
 // weighWitness adds the witness before the state is loaded, or afterwards under steady writes. Then it lets as many bytes

@@ -11,7 +11,7 @@ import (
 )
 
 // Reads that do not go through the log (thesis §6.4): see R and LS in
-// internal/test/scenarios.md.
+// internal/test/scenarios.
 
 // readIndex begins a read at a node.
 func (r *rig) readIndex(id proto.NodeID) *decision {

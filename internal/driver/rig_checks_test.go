@@ -13,7 +13,7 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// The checks G1 to G8 of internal/test/scenarios.md. They run on a node after each of its steps, because the other
+// The checks G1 to G8 of internal/test/scenarios. They run on a node after each of its steps, because the other
 // nodes were checked after their own.
 
 // inspection is what the last inspection of a node has found.

@@ -132,7 +132,7 @@ func (l *loop) setTimer(at time.Duration) {
 		l.timer.Reset(wait)
 		return
 	}
-	l.Wake() // a timer that is due at once can crash the race detector, see docs/internals/test-tools.md
+	l.Wake() // a timer that is due at once can crash the race detector, see .ci/retry-race
 }
 
 func (l *loop) Now() time.Duration { return time.Since(l.epoch) }

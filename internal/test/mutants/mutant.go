@@ -12,8 +12,8 @@ import (
 	"strings"
 )
 
-// directory holds the mutants, relative to the module root. It has a file for each section of
-// internal/test/scenarios.md. An entry is
+// directory holds the mutants, relative to the module root. It has a file for each subject. The mistakes in
+// seeds.txt are those that 500 random seeds must find without an aimed test. An entry is
 //
 //	name: what goes wrong.
 //	SCENARIO: the test that catches it, or several with "and" between them
@@ -29,7 +29,7 @@ const directory = "internal/test/mutants/testdata"
 type mutant struct {
 	name        string
 	breaks      string // what goes wrong
-	scenario    string // an id of internal/test/scenarios.md, or a section of the thesis
+	scenario    string // an id of internal/test/scenarios, or a section of the thesis
 	test        string // a test that catches it
 	testPackage string // the package of that test
 

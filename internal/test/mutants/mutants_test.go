@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/raft/raft/internal/test/scenarios"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
@@ -33,7 +34,7 @@ func read(t *testing.T, name string) string {
 func TestMutantsFit(t *testing.T) {
 	mutants, err := readMutants(root)
 	require.NoError(t, err)
-	names, scenarios := map[string]bool{}, read(t, "internal/test/scenarios.md")
+	names := map[string]bool{}
 	for _, m := range mutants {
 		assert.False(t, names[m.name], "there are two of %s", m.name)
 		names[m.name] = true
@@ -43,7 +44,7 @@ func TestMutantsFit(t *testing.T) {
 			require.NoError(t, err)
 			_, err = parseFile(wrong)
 			assert.NoError(t, err)
-			assert.True(t, isKnownScenario(scenarios, m.scenario), "internal/test/scenarios.md does not explain %s", m.scenario)
+			assert.True(t, isKnownScenario(m.scenario), "internal/test/scenarios lacks %s", m.scenario)
 			assert.True(t, strings.HasSuffix(m.breaks, "."), "what breaks is no sentence")
 		})
 	}
@@ -52,10 +53,9 @@ func TestMutantsFit(t *testing.T) {
 
 var thesisSection = regexp.MustCompile(`^thesis [0-9]+(\.[0-9]+)*$`)
 
-// isKnownScenario reports whether a scenario is explained in scenarios.md, or is a section of the
-// thesis.
-func isKnownScenario(scenarios, scenario string) bool {
-	return thesisSection.MatchString(scenario) || strings.Contains(scenarios, "\n| "+scenario+" | ")
+// isKnownScenario reports whether a scenario has a rule, or is a section of the thesis.
+func isKnownScenario(scenario string) bool {
+	return thesisSection.MatchString(scenario) || scenarios.Rules[scenario] != ""
 }
 
 const stubborn = `stubborn: A leader never gives up.

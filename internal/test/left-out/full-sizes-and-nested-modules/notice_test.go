@@ -18,7 +18,7 @@ func TestLeftOut(t *testing.T) {
 		testenv.FullOnly(t, "other tests run only their small sizes, and few kill real processes")
 	})
 	root := os.DirFS("../../../..")
-	page, err := fs.ReadFile(root, "docs/internals/test-tools.md")
+	page, err := fs.ReadFile(root, "docs/internals/testing.md")
 	require.NoError(t, err)
 	for _, pattern := range []string{"*/go.mod", "*/*/go.mod", "internal/*/*/go.mod"} {
 		files, err := fs.Glob(root, pattern)
