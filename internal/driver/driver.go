@@ -196,7 +196,8 @@ type WaitingRun struct {
 
 func (w WaitingRun) last() proto.Index { return w.First + proto.Index(len(w.Proposals)) - 1 }
 
-// Work is what one call of Advance asks the goroutines to do.
+// Work is what one call of Advance asks the goroutines to do. replica/turn.go carries it out. New work that
+// blocks should be a Job, so that no Env has to change.
 type Work struct {
 	core.ImmediateEffects
 	core.Messages
