@@ -544,7 +544,7 @@ func (m *TimeoutNowResponse) UnmarshalBinary(data []byte) error {
 }
 
 // ForwardKind says what a ForwardRequest asks the leader to do. The numbers are part of the protocol.
-// A new kind must be listed in [ForwardKind.IsKnownCall], and needs a case in replica/requests.go.
+// A new kind must be listed in [IsKnownCall], and needs a case in replica/requests.go.
 type ForwardKind uint8
 
 // The calls that a node forwards to its leader.
