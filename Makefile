@@ -23,7 +23,8 @@ FIRST_SEED   ?= 1
 STATES       ?= 1000000
 KILLMINUTES  ?= 1
 ROUNDS       ?= 7
-ROWS         ?= ^Propose/size=128B/callers=(1|256)/
+# The cells of docs/reference/performance.md.
+ROWS         ?= ^((Call/.*/on=(leader|all)/with=nothing|Call/.*=256/on=all/with=session|Propose/.*(callers=1|outstanding=4096|64KiB/callers=16)|Read/.*|Election/.*|Sleep/.*=1000)/lib=(ours|hashicorp-wal|etcd|dragon)|Sleep/.*=10000/lib=ours|Move/.*400MiB/writes)
 MUTANTS      ?= .
 
 SHELL       = bash
