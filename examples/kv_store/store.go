@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -23,9 +24,8 @@ type store struct {
 	index  raft.Index // of the last command that was executed
 	sum    uint64     // the sum of hashOf over all keys
 
-	// These are set while a snapshot is being written. See snapshot.go.
-	view    *view             // the open view, which freezes values, or nil
-	changes map[string][]byte // since the view was taken; nil for a key that is deleted
+	// changes is nil unless a snapshot is being written from values. A deleted key has the value nil in it.
+	changes map[string][]byte
 }
 
 func newStore() *store { return &store{values: map[string][]byte{}} }
@@ -91,7 +91,6 @@ func (s *store) apply(data []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.merge()
 	r := s.execute(c)
 	r.command = checksum(data)
 	return r.encode(), nil
@@ -208,84 +207,44 @@ func checksum(command []byte) uint32 { return crc32.Checksum(command, castagnoli
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
+// encode ignores errors, because a write to memory cannot fail.
 func encode(number uint8, fields ...[]byte) []byte {
 	var b bytes.Buffer
 	e := msgpack.NewEncoder(&b)
-	must(e.EncodeArrayLen(1 + len(fields)))
-	must(e.EncodeUint(uint64(number)))
+	_, _ = e.EncodeArrayLen(1+len(fields)), e.EncodeUint(uint64(number))
 	for _, field := range fields {
-		must(e.EncodeBytes(field))
+		_ = e.EncodeBytes(field)
 	}
 	return b.Bytes()
 }
 
-// decode copies the fields out of data, because raft owns data and it is valid only during Apply.
+// decode copies the fields out of data, which is valid only during Apply.
 func decode(data []byte, count int) (number uint8, fields [][]byte, err error) {
-	d := newDecoder(bytes.NewReader(data))
-	n, err := d.DecodeArrayLen()
-	if err != nil {
-		return 0, nil, err
+	d := msgpack.NewDecoder(bytes.NewReader(data))
+	if n, err := d.DecodeArrayLen(); err != nil || n != 1+count {
+		return 0, nil, fmt.Errorf("want an array of %d elements", 1+count)
 	}
-	if n != 1+count {
-		return 0, nil, fmt.Errorf("%d elements, want %d", n, 1+count)
+	number, err = d.DecodeUint8()
+	fields = make([][]byte, count)
+	for i := 0; i < count && err == nil; i++ {
+		fields[i], err = decodeBytes(d)
 	}
-	if number, err = d.DecodeUint8(); err != nil {
-		return 0, nil, err
-	}
-	for range count {
-		field, err := d.bytes(nil)
-		if err != nil {
-			return 0, nil, err
-		}
-		fields = append(fields, field)
-	}
-	return number, fields, d.end()
+	return number, fields, cmp.Or(err, checkEnd(d))
 }
 
-// decoder reads MessagePack, and refuses any length above the maximum size of a command.
-type decoder struct {
-	*msgpack.Decoder
-	from byteReader // the Decoder reads from it without buffering
-}
-
-type byteReader interface {
-	io.Reader
-	io.ByteScanner
-}
-
-func newDecoder(from byteReader) decoder { return decoder{msgpack.NewDecoder(from), from} }
-
-// bytes reads a byte string into b, or into a new slice if b is too small. It never returns nil without an error.
-func (d decoder) bytes(b []byte) ([]byte, error) {
+// decodeBytes checks the length before it allocates. It never returns nil without an error.
+func decodeBytes(d *msgpack.Decoder) ([]byte, error) {
 	n, err := d.DecodeBytesLen()
-	if err != nil {
-		return nil, err
+	if err != nil || n > maxCommandBytes {
+		return nil, cmp.Or(err, fmt.Errorf("%d bytes, more than a command may have", n))
 	}
-	if n > maxCommandBytes {
-		return nil, fmt.Errorf("%d bytes, more than a command may have", n)
-	}
-	n = max(0, n) // -1 stands for nil
-	if b == nil || n > cap(b) {
-		b = make([]byte, n)
-	}
-	return b[:n], d.ReadFull(b[:n])
+	b := make([]byte, max(0, n)) // -1 stands for nil
+	return b, d.ReadFull(b)
 }
 
-// end returns an error unless everything is read.
-func (d decoder) end() error {
-	switch _, err := d.from.ReadByte(); err {
-	case io.EOF:
-		return nil
-	case nil:
-		return errors.New("bytes behind the end")
-	default:
-		return err
+func checkEnd(d *msgpack.Decoder) error {
+	if _, err := d.PeekCode(); err != io.EOF {
+		return cmp.Or(err, errors.New("bytes behind the end"))
 	}
-}
-
-// must is for encoding into memory, which cannot fail.
-func must(err error) {
-	if err != nil {
-		panic(err)
-	}
+	return nil
 }
