@@ -1,4 +1,4 @@
-# Three members of kv_store. docs/operations/kubernetes.md explains the settings, and how to make the Secret kv.
+# Three members of kv_store. docs/operations/deploy.md explains the settings, and how to make the Secret kv.
 
 # Members find each other here, also before they are ready.
 apiVersion: v1

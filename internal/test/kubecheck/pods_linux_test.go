@@ -125,7 +125,7 @@ func request(method, url, token, body string) (answer string, ok bool) {
 	return string(data), err == nil && response.StatusCode == http.StatusOK
 }
 
-// The steps are those of docs/operations/kubernetes.md.
+// The steps are those of docs/operations/deploy.md.
 func TestPodsStartRollScaleAndRestore(t *testing.T) {
 	p := newPods(t)
 	replicas := int(*p.set.Spec.Replicas)
