@@ -1,12 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
-	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -18,346 +16,251 @@ import (
 )
 
 const (
-	// maxValueBytes is the size of the largest value.
-	maxValueBytes = 1 << 20
-
-	// maxHeaderBytes bounds the request line and the headers, and with them
-	// the key and the old value of a compare-and-set.
-	maxHeaderBytes = 64 << 10
-
-	// maxCommandBytes leaves room for a value and all that the headers may hold.
+	maxValueBytes   = 1 << 20
+	maxHeaderBytes  = 64 << 10 // includes the key, and the old value of a compare-and-set
 	maxCommandBytes = maxValueBytes + 2*maxHeaderBytes
+
+	keyHeader     = "Idempotency-Key"
+	awaitedHeader = "Idempotency-First-Awaited"
+	sessionWindow = 256 // how many writes of a session may be outstanding
 )
 
-// api serves the store over HTTP.
-//
-//	GET    /kv/{key}            200 and the value, or 404; see below
-//	PUT    /kv/{key}            sets the value to the body
-//	DELETE /kv/{key}            200, or 404
-//	POST   /kv/{key}?if=old     sets the value to the body if it is old now, else 409, or 404
-//	POST   /kv/{key}?if-absent  sets the value to the body if there is none, else 409
-//	POST   /kv/{key}?add=n      adds to a number, 0 if there is none, and answers with the
-//	                            sum, else 409
-//	POST   /sessions            opens a session of writes, and answers with its id
-//	DELETE /sessions/{id}       closes it
-//	GET    /status              what this node knows about the cluster
-//	GET    /readyz              the same as /raft/readyz: 200 while this node can serve
-//	POST   /snapshot            makes this node take a snapshot now
-//	GET    /members             the members, as this node knows them
-//	POST   /members?id=&raft=&http=
-//	                            adds a voter, once it has caught up. &role=learner adds a
-//	                            learner, &replace=id replaces that member, and &priority=
-//	                            sets the preference as leader. For an existing member it
-//	                            updates the HTTP address and the priority
-//	DELETE /members/{id}        removes a member
-//	POST   /transfer?to=id      transfers leadership, by default to any voter that can serve
-//
-// A change of members fails with 409 if another is in progress, or if the id exists at another address. It
-// fails with 404 for an unknown member, with 400 if it is invalid, and with 502 if the new member does not
-// answer. A failed transfer is a 409.
-//
-// The old value of a compare-and-set is a part of the URL. URL and headers
-// together have room for 64 KiB; beyond that the server answers 431 by itself.
-//
-// The key is all that follows /kv/, percent-decoded: any bytes, but at least one. Values are raw bytes too.
-// The body of a 409 is the current value, so that the caller can retry with it.
-//
-// Any node accepts any request, and serves reads itself. A node that does not lead answers a write or a
-// change with 307 and the leader's URL. curl -L and most HTTP clients follow it, and keep the method,
-// headers and body. A witness redirects reads too.
-//
-// By default a read on any node sees all writes that ended before it began, and relies on no clock.
-// Parameters relax that:
-//
-//	?consistency=lease   the same, but a leader with -lease-reads answers alone, and
-//	                     relies on clocks that run at about the same rate
-//	?consistency=stale   this node's state, without contacting another node
-//	?max-staleness=2s    may miss the writes of the last 2s (not with stale)
-//	?min-index=n         with any of these: sees at least the entries up to n
-//
-// The header Raft-Index in the response to a write is the write's log index. A client that passes it as
-// min-index reads its own writes on any node. In the response to a read, it is the index up to which the
-// read has seen all writes.
-//
-// A write with the header Idempotency-Key is executed at most once, however often it is sent and to
-// whichever node. See session.go.
-//
-// All other answers are JSON, with an outcome that says what a retry may do:
-//
-//	applied       it happened, on a majority of the nodes at least
-//	not_accepted  it did not happen and will not: a retry is safe
-//	unknown       it may happen or not: a retry may do it twice, unless it has the same
-//	              Idempotency-Key
-//	expired       it did not happen now and will not, but may have at an earlier request of
-//	              the same Idempotency-Key: its session has ended (410)
-type api struct {
-	node     node
-	store    *store // the state machine of the node
-	founders []member
-	timeout  time.Duration // how long a request may wait for a majority
-}
-
-// node is the part of *raft.Node that the api uses. It is an interface so that tests can inject failures.
-type node interface {
-	Propose(ctx context.Context, command []byte) (raft.Result, error)
-	Read(ctx context.Context, options raft.ReadOptions) (raft.Index, error)
-	TakeSnapshot(ctx context.Context) (raft.Index, error)
-	Status() raft.Status
-	WatchLeader(ctx context.Context) <-chan raft.Leadership
-
-	OpenSession(ctx context.Context) (*raft.Session, error)
-	ProposeInSession(ctx context.Context, at raft.SessionPlace, command []byte) (raft.Result, error)
-	CloseSession(ctx context.Context, id raft.Index) error
-
-	AddVoter(ctx context.Context, m raft.Member) error
-	AddLearner(ctx context.Context, m raft.Member) error
-	RemoveMember(ctx context.Context, id raft.NodeID) error
-	ChangeMembers(ctx context.Context, expected raft.Index, changes ...raft.MemberChange) (raft.Index, error)
-	TransferLeadership(ctx context.Context, to raft.NodeID) error
-}
-
-func (a *api) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	// No http.ServeMux here: it would clean "/kv/a//b" and "/kv/..", which
-	// are keys like any other.
-	if key, isKey := strings.CutPrefix(r.URL.Path, "/kv/"); isKey {
-		a.serveKey(w, r, key)
-		return
-	}
-	page := r.URL.Path
-	for _, prefix := range []string{"/members/", "/sessions/"} {
-		if strings.HasPrefix(page, prefix) {
-			page = prefix + "{id}"
+// routes returns the whole API. Any node serves any request, because package raft finds the leader.
+func (s *server) routes(allowRestore bool) http.Handler {
+	mux := http.NewServeMux()
+	mux.Handle("POST /sessions", withoutKey(s.unlessWitness(s.openSession)))
+	mux.Handle("DELETE /sessions/{id}", withoutKey(s.unlessWitness(s.closeSession)))
+	s.addAdminRoutes(mux, allowRestore)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasPrefix(r.URL.Path, "/kv/") { // the mux would redirect the key "a//b" to "a/b"
+			s.unlessWitness(s.serveKey).ServeHTTP(w, r)
+		} else {
+			mux.ServeHTTP(w, r)
 		}
-	}
-	methods := a.routes()[page]
-	switch serve := methods[r.Method]; {
-	case methods == nil:
-		refuse(w, http.StatusNotFound, errors.New("no such page: use /kv/{key}, /sessions, /status, /snapshot, /members, /transfer or /raft/"))
-	case serve == nil:
-		allowed := slices.Sorted(maps.Keys(methods))
-		w.Header().Set("Allow", strings.Join(allowed, ", "))
-		refuse(w, http.StatusMethodNotAllowed, fmt.Errorf("%s is not for %s: want %s", r.Method, page, list(allowed)))
-	case r.Method != http.MethodGet && r.Header.Get(keyHeader) != "":
-		refuse(w, http.StatusBadRequest, fmt.Errorf("%s is for writes of /kv/{key}: %s would be executed again if it is retried", keyHeader, page))
-	default:
-		serve(w, r)
-	}
+	})
 }
 
-// routes returns the handlers for all paths except /kv/, by path and method.
-func (a *api) routes() map[string]map[string]http.HandlerFunc {
-	return map[string]map[string]http.HandlerFunc{
-		"/sessions":      {"POST": a.openSession},
-		"/sessions/{id}": {"DELETE": a.closeSession},
-		"/status":        {"GET": a.serveStatus, "HEAD": a.serveStatus},
-		"/snapshot":      {"POST": a.serveSnapshot},
-		"/members":       {"GET": a.serveMembers, "HEAD": a.serveMembers, "POST": a.addMember},
-		"/members/{id}":  {"DELETE": a.removeMember},
-		"/transfer":      {"POST": a.transfer},
+// serveKey serves /kv/KEY. Keys and values may have any bytes.
+func (s *server) serveKey(w http.ResponseWriter, r *http.Request) error {
+	key := strings.TrimPrefix(r.URL.Path, "/kv/")
+	if key == "" {
+		return refuse(http.StatusBadRequest, "the key is empty: want /kv/{key}")
 	}
+	switch r.Method {
+	case http.MethodGet, http.MethodHead:
+		return s.read(w, r, key)
+	case http.MethodPut, http.MethodPost, http.MethodDelete:
+		return s.write(w, r, key)
+	}
+	w.Header().Set("Allow", "GET, HEAD, PUT, POST, DELETE")
+	return refuse(http.StatusMethodNotAllowed, "method %s is not served here", r.Method)
 }
 
-// serveKey reads or writes the value of a key.
-func (a *api) serveKey(w http.ResponseWriter, r *http.Request, key string) {
-	switch {
-	case key == "":
-		refuse(w, http.StatusBadRequest, errors.New("the key is empty: want /kv/{key}"))
-	case r.Method == http.MethodGet, r.Method == http.MethodHead:
-		a.serveRead(w, r, key)
-	case r.Method == http.MethodPut, r.Method == http.MethodPost, r.Method == http.MethodDelete:
-		a.serveWrite(w, r, key)
-	default:
-		w.Header().Set("Allow", "GET, HEAD, PUT, POST, DELETE")
-		refuse(w, http.StatusMethodNotAllowed, fmt.Errorf("method %s is not served here", r.Method))
+// write executes the command that a request stands for, and answers with its result.
+func (s *server) write(w http.ResponseWriter, r *http.Request, key string) error {
+	place, placeErr := parsePlace(r)
+	c, err := parseCommand(w, r, key)
+	if err = cmp.Or(placeErr, err); err != nil {
+		return err
 	}
-}
-
-// serveWrite turns the request into a command, proposes it, and answers with its result.
-func (a *api) serveWrite(w http.ResponseWriter, r *http.Request, key string) {
-	at, err := readPlace(r)
-	if err != nil {
-		refuse(w, http.StatusBadRequest, err)
-		return
-	}
-	c, status, err := readCommand(w, r, key)
-	if err != nil {
-		refuse(w, status, err)
-		return
-	}
-	// Without a majority a proposal would wait forever.
-	ctx, cancel := context.WithTimeout(r.Context(), a.timeout)
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout) // without a majority the call would wait forever
 	defer cancel()
+	var result raft.Result
 	data := c.encode()
-	result, err := a.propose(ctx, at, data)
-	re, noReply := decodeReply(result.Response)
-	switch {
-	case errors.Is(err, raft.ErrReplyDropped) && result.Index > 0:
-		answer(w, http.StatusConflict, body{Outcome: "applied", Index: result.Index, Error: err.Error()})
+	if place.Session == 0 {
+		result, err = s.node.Execute(ctx, data)
+	} else {
+		result, err = s.node.ProposeInSession(ctx, place, data)
+	}
+	if err != nil {
+		answerFailedWrite(w, place, result.Index, err)
+		return nil
+	}
+	switch re, err := decodeReply(result.Response); {
 	case err != nil:
-		a.fail(w, r, err)
-	case noReply != nil:
-		a.fail(w, r, noReply)
+		return err
 	case re.command != checksum(data):
-		refuse(w, http.StatusUnprocessableEntity, fmt.Errorf("%s %s was used for another write", keyHeader, r.Header.Get(keyHeader)))
-	default:
-		answerWrite(w, c.op, result.Index, re)
-	}
-}
-
-// answerWrite turns a reply into a response.
-func answerWrite(w http.ResponseWriter, op op, index raft.Index, re reply) {
-	switch {
+		return refuse(http.StatusUnprocessableEntity, "%s %s was used for another write", keyHeader, r.Header.Get(keyHeader))
 	case re.outcome == outcomeAbsent:
-		answer(w, http.StatusNotFound, body{Outcome: "applied", Index: index, Error: "the key is absent"})
+		answer(w, http.StatusNotFound, body{Outcome: applied, Index: result.Index, Error: "the key is absent"})
 	case re.outcome == outcomeConflict:
-		writeValue(w, http.StatusConflict, index, re.value)
-	case op == opAdd:
-		writeValue(w, http.StatusOK, index, re.value)
+		answerValue(w, http.StatusConflict, result.Index, re.value) // the client can retry with it
+	case c.op == opAdd:
+		answerValue(w, http.StatusOK, result.Index, re.value)
 	default:
-		answer(w, http.StatusOK, body{Outcome: "applied", Index: index})
+		answer(w, http.StatusOK, body{Outcome: applied, Index: result.Index})
 	}
+	return nil
 }
 
-// readCommand returns the command that a request stands for, or an error with
-// its HTTP status.
-func readCommand(w http.ResponseWriter, r *http.Request, key string) (command, int, error) {
+func parseCommand(w http.ResponseWriter, r *http.Request, key string) (command, error) {
 	c := command{key: key}
-	query, err := url.ParseQuery(r.URL.RawQuery)
-	alone := func(name string) bool { return len(query) == 1 && len(query[name]) == 1 }
+	query, err := parseQuery(r, "if", "if-absent", "add")
 	switch {
 	case err != nil:
-		return c, http.StatusBadRequest, fmt.Errorf("the query does not parse: %w", err)
+		return c, err
 	case r.Method != http.MethodPost && len(query) > 0:
-		// Ignoring a condition would overwrite the value that it protects.
-		return c, http.StatusBadRequest, fmt.Errorf("%s takes no parameters: conditions go with POST", r.Method)
+		return c, refuse(http.StatusBadRequest, "%s takes no parameters: conditions go with POST", r.Method)
 	case r.Method == http.MethodDelete:
-		c.op = opDelete
-		return c, 0, nil
+		return command{op: opDelete, key: key}, nil
 	case r.Method == http.MethodPut:
 		c.op = opSet
-	case alone("if"):
+	case len(query) != 1:
+		return c, refuse(http.StatusBadRequest, "POST wants either ?if=old, ?if-absent or ?add=number; PUT sets a value whatever is there")
+	case query.Has("if"):
 		c.op, c.old = opSwap, []byte(query.Get("if"))
-	case alone("if-absent"):
+	case query.Has("if-absent"):
 		c.op = opCreate
-	case alone("add"):
-		n, err := strconv.ParseInt(query.Get("add"), 10, 64)
-		c.op, c.value = opAdd, strconv.AppendInt(nil, n, 10)
-		return c, http.StatusBadRequest, prefixError("parameter add", err)
 	default:
-		return c, http.StatusBadRequest, errors.New("POST wants either ?if=old, ?if-absent or ?add=number; PUT sets a value whatever is there")
+		n, err := strconv.ParseInt(query.Get("add"), 10, 64)
+		if err != nil {
+			return c, refuse(http.StatusBadRequest, "parameter add: %v", err)
+		}
+		return command{op: opAdd, key: key, value: strconv.AppendInt(nil, n, 10)}, nil
 	}
 	c.value, err = io.ReadAll(http.MaxBytesReader(w, r.Body, maxValueBytes))
-	var tooLarge *http.MaxBytesError
-	switch {
-	case errors.As(err, &tooLarge):
-		return c, http.StatusRequestEntityTooLarge, fmt.Errorf("the value is too large: want at most %d bytes", tooLarge.Limit)
-	case err != nil:
-		return c, http.StatusBadRequest, fmt.Errorf("the body cannot be read: %w", err)
+	if errors.As(err, new(*http.MaxBytesError)) {
+		return c, refuse(http.StatusRequestEntityTooLarge, "the value is too large: want at most %d bytes", maxValueBytes)
+	} else if err != nil {
+		return c, refuse(http.StatusBadRequest, "the body cannot be read: %v", err)
 	}
-	return c, 0, nil
+	return c, nil
 }
 
-// fail answers a request whose command has no reply. It passes on the guarantee of raft's error, so the
-// outcome is not_accepted only if a retry is safe.
-func (a *api) fail(w http.ResponseWriter, r *http.Request, err error) {
-	var notLeader *raft.NotLeaderError
-	var refused *raft.ApplyError
-	leader := "" // its HTTP address, if this node knows it
-	if errors.As(err, &notLeader) {
-		leader = a.awaitHTTPAddress(r.Context(), notLeader.Leader)
+// parsePlace returns the place of a write in its session, or the zero value if it has no idempotency key. The
+// answers to the latest writes are kept, unless the client names the lowest number that it still waits for.
+func parsePlace(r *http.Request) (raft.SessionPlace, error) {
+	key, awaited := strings.Join(r.Header.Values(keyHeader), ","), strings.Join(r.Header.Values(awaitedHeader), ",")
+	if key == "" && awaited == "" {
+		return raft.SessionPlace{}, nil
 	}
-	switch {
-	case leader != "":
-		// 307 and not 301 or 302: the client must keep the method and the body.
-		// Clients resolve "/.." in a Location, which is part of a key here.
-		path := strings.ReplaceAll(r.URL.RequestURI(), "/.", "/%2E")
-		w.Header().Set("Location", "http://"+leader+path)
-		refuse(w, http.StatusTemporaryRedirect, fmt.Errorf("%s leads: ask http://%s (curl -L does)", notLeader.Leader, leader))
-	case errors.Is(err, raft.ErrSessionExpired), errors.Is(err, raft.ErrReplyDropped):
-		answer(w, http.StatusGone, body{Outcome: "expired", Error: err.Error()})
-	case errors.Is(err, raft.ErrTooLarge):
-		refuse(w, http.StatusRequestEntityTooLarge, err)
-	case errors.Is(err, raft.ErrNotAccepted):
-		retryLater(w, err)
-	case errors.As(err, &refused):
-		answer(w, http.StatusInternalServerError, body{Outcome: "applied", Index: refused.Index, Error: err.Error()})
-	default:
-		answer(w, http.StatusGatewayTimeout, body{Outcome: "unknown", Error: err.Error()})
+	session, number, _ := strings.Cut(key, "-")
+	id, n := numberIn(session), numberIn(number)
+	first := n - min(n, sessionWindow) + 1
+	if awaited != "" {
+		first = numberIn(awaited)
 	}
+	if id == 0 || first == 0 || first > n || n-first >= sessionWindow {
+		return raft.SessionPlace{}, refuse(http.StatusBadRequest, "%s %q, %s %q: want <session>-<number>, and nothing or one of the %d numbers up to that",
+			keyHeader, key, awaitedHeader, awaited, sessionWindow)
+	}
+	return raft.SessionPlace{Session: raft.Index(id), Sequence: n, FirstAwaited: first}, nil
 }
 
-// serveStatus answers with this node's status. That is not linearizable, so another node may know more.
-func (a *api) serveStatus(w http.ResponseWriter, _ *http.Request) {
-	s := a.node.Status()
-	writeJSON(w, struct {
-		raft.Status
-		HTTP map[raft.NodeID]string `json:"http"`
-	}{s, a.httpAddresses(s.Members)})
+// numberIn returns 0 unless s is a number.
+func numberIn(s string) uint64 {
+	if n, err := strconv.ParseUint(s, 10, 64); err == nil {
+		return n
+	}
+	return 0
 }
 
-// writeJSON answers with indented JSON.
-func writeJSON(w http.ResponseWriter, v any) {
-	w.Header().Set("Content-Type", "application/json")
-	e := json.NewEncoder(w)
-	e.SetIndent("", "  ")
-	e.Encode(v) // an error means that the client has gone
-}
-
-// serveSnapshot makes this node take a snapshot, whether it leads or not. A slow snapshot continues after
-// the request times out, and /status shows when it is done.
-func (a *api) serveSnapshot(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), a.timeout)
+// read answers from this node's store, once that has every write which the read must see.
+func (s *server) read(w http.ResponseWriter, r *http.Request, key string) error {
+	options, err := parseReadOptions(r)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
-	_, err := a.node.TakeSnapshot(ctx)
+	// Read returns the index, which View does not. It is enough, because a restore replaces the store under its lock.
+	index, err := s.node.Read(ctx, options)
+	if err != nil {
+		return refuse(http.StatusServiceUnavailable, "reading again does no harm: %v", err)
+	}
+	value, exists, last := s.store.read(key)
+	index = max(index, last) // the read also sees the commands applied since
+	if exists {
+		answerValue(w, http.StatusOK, index, value)
+	} else {
+		setIndex(w, index) // even if it is 0
+		answer(w, http.StatusNotFound, body{Outcome: applied, Index: index, Error: "the key is absent"})
+	}
+	return nil
+}
+
+var levels = map[string]raft.ReadLevel{
+	"linearizable": raft.ReadConfirmed,    // relies on no clock
+	"lease":        raft.ReadLinearizable, // relies on clocks if the leader has -lease-reads
+	"stale":        raft.ReadLocal,
+}
+
+func parseReadOptions(r *http.Request) (raft.ReadOptions, error) {
+	query, err := parseQuery(r, "consistency", "min-index", "max-staleness")
+	level, isLevel := levels[cmp.Or(query.Get("consistency"), "linearizable")]
+	index, indexErr := strconv.ParseUint(query.Get("min-index"), 10, 64)
+	staleness, stalenessErr := time.ParseDuration(query.Get("max-staleness"))
 	switch {
-	case err == nil:
-		s := a.node.Status() // it may have a newer one by now
-		answer(w, http.StatusOK, body{Outcome: "applied", Index: s.SnapshotIndex, Bytes: s.SnapshotBytes})
-	case errors.Is(err, raft.ErrNotAccepted), ctx.Err() != nil:
-		a.fail(w, r, err)
-	default: // a full disk, for example
-		refuse(w, http.StatusInternalServerError, err)
+	case !isLevel:
+		err = refuse(http.StatusBadRequest, "parameter consistency: want linearizable, lease or stale")
+	case query.Has("min-index") && indexErr != nil:
+		err = refuse(http.StatusBadRequest, "parameter min-index: %v", indexErr)
+	case query.Has("max-staleness") && (stalenessErr != nil || staleness < 0 || level == raft.ReadLocal):
+		err = refuse(http.StatusBadRequest, "parameter max-staleness: want a duration such as 2s, and not with consistency=stale")
+	}
+	return raft.ReadOptions{Level: level, MinIndex: raft.Index(index), MaxStaleness: staleness, Retry: true}, err
+}
+
+// parseQuery refuses unknown and repeated parameters, because ignoring them would change what a request means.
+func parseQuery(r *http.Request, known ...string) (url.Values, error) {
+	query, err := url.ParseQuery(r.URL.RawQuery)
+	if err != nil {
+		return nil, refuse(http.StatusBadRequest, "the query does not parse: %v", err)
+	}
+	for name, values := range query {
+		if !slices.Contains(known, name) || len(values) > 1 {
+			return nil, refuse(http.StatusBadRequest, "parameter %q: want %s, each once at most", name, strings.Join(known, ", "))
+		}
+	}
+	return query, nil
+}
+
+func (s *server) openSession(w http.ResponseWriter, r *http.Request) error {
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
+	defer cancel()
+	session, err := s.node.OpenSession(ctx)
+	if err == nil {
+		index := session.ID() % (1 << 48) // the upper bits tell clusters apart
+		answerValue(w, http.StatusOK, index, strconv.AppendUint(nil, uint64(session.ID()), 10))
+	}
+	return err
+}
+
+func (s *server) closeSession(w http.ResponseWriter, r *http.Request) error {
+	id := numberIn(r.PathValue("id"))
+	if id == 0 {
+		return refuse(http.StatusBadRequest, "session %q: want a number from 1 on", r.PathValue("id"))
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
+	defer cancel()
+	return answerApplied(w, s.node.CloseSession(ctx, raft.Index(id)))
+}
+
+// withoutKey refuses an idempotency key, which a client might otherwise rely on.
+func withoutKey(next handler) handler {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		if r.Header.Get(keyHeader) != "" {
+			return refuse(http.StatusBadRequest, "%s is for writes of /kv/{key}: this request would be executed again", keyHeader)
+		}
+		return next(w, r)
 	}
 }
 
-// body is the JSON of every answer that is not a value.
-type body struct {
-	Outcome string     `json:"outcome"`
-	Index   raft.Index `json:"index,omitempty"` // the command's log index, or the last index in a snapshot
-	Bytes   uint64     `json:"bytes,omitempty"` // of a snapshot
-	Error   string     `json:"error,omitempty"`
-}
-
-// retryLater answers a request that changed nothing and never will, and may be repeated.
-func retryLater(w http.ResponseWriter, err error) {
-	w.Header().Set("Retry-After", "1") // seconds: about two elections
-	refuse(w, http.StatusServiceUnavailable, err)
-}
-
-// refuse answers a request that changed nothing and never will.
-func refuse(w http.ResponseWriter, status int, err error) {
-	answer(w, status, body{Outcome: "not_accepted", Error: err.Error()})
-}
-
-func answer(w http.ResponseWriter, status int, b body) {
-	w.Header().Set("Content-Type", "application/json")
-	if b.Index > 0 {
-		setIndexHeader(w, b.Index)
+// unlessWitness returns next on a data member. A witness has no keys and values, and sends its clients to the leader.
+func (s *server) unlessWitness(next handler) handler {
+	if !s.config.Witness {
+		return next
 	}
-	w.WriteHeader(status)
-	e := json.NewEncoder(w)
-	e.SetEscapeHTML(false)
-	e.Encode(b) // an error means that the client has gone
-}
-
-func writeValue(w http.ResponseWriter, status int, index raft.Index, value []byte) {
-	w.Header().Set("Content-Type", "application/octet-stream")
-	setIndexHeader(w, index)
-	w.WriteHeader(status)
-	w.Write(value) // an error means that the client has gone
-}
-
-// setIndexHeader reports the log index of a write, or the index up to which a read has seen all writes.
-func setIndexHeader(w http.ResponseWriter, index raft.Index) {
-	w.Header().Set("Raft-Index", strconv.FormatUint(uint64(index), 10))
+	return func(w http.ResponseWriter, r *http.Request) error {
+		// A new cluster has a leader a moment before that has announced its address.
+		for end := time.Now().Add(requestTimeout); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
+			status := s.node.Status()
+			if address := s.httpAddresses(status)[status.Leader]; address != "" && status.Leader != status.ID {
+				// Clients resolve "/.." in a Location, but it is part of a key.
+				w.Header().Set("Location", "http://"+address+strings.ReplaceAll(r.URL.RequestURI(), "/.", "/%2E"))
+				return refuse(http.StatusTemporaryRedirect, "%s is a witness: ask http://%s (curl -L does)", status.ID, address)
+			}
+		}
+		return refuse(http.StatusServiceUnavailable, "%s is a witness, and knows no leader", s.config.ID)
+	}
 }

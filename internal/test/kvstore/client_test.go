@@ -24,6 +24,8 @@ func newClient(t *testing.T, timeout time.Duration, token string) *client {
 	return &client{http.Client{Transport: tokenSender{transport, token}, Timeout: timeout}}
 }
 
+func noRedirects(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+
 // tokenSender adds a token to each request, also after a redirect.
 type tokenSender struct {
 	next  http.RoundTripper

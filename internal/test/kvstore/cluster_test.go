@@ -1,4 +1,4 @@
-// Package kvstore_test kills, freezes, wipes, replaces and upgrades real processes of the example kv_store.
+// Package kvstore_test uses, kills, freezes, wipes, replaces and upgrades real processes of the example kv_store.
 // It knows only their flags and their HTTP API.
 package kvstore_test
 
@@ -32,7 +32,16 @@ const (
 // busyFiles are flags with which the files change often, so that kills hit those moments.
 var busyFiles = []string{"-segment-bytes", "262144", "-snapshot-entries", "50"}
 
-func build(t *testing.T, flags ...string) string {
+func TestMain(m *testing.M) {
+	testenv.Begin()
+	m.Run()
+}
+
+func build(t testing.TB, flags ...string) string {
+	for _, dir := range []string{example, example + "/../access", "../../../admin"} { // so that go test caches no result across a change there
+		_, err := os.ReadDir(dir)
+		require.NoError(t, err)
+	}
 	return process.Build(t, example, append(flags, fmt.Sprint("-race=", testenv.Race))...)
 }
 
@@ -118,6 +127,13 @@ func (c *cluster) launch(m *member, more ...string) {
 	m.Process = process.Start(c.t, exec.Command(m.command[0], slices.Concat(m.command[1:], own, c.flags, m.flags, more)...))
 }
 
+// launchAsTyped starts a process in a directory, with these flags and the cluster's -peers.
+func (c *cluster) launchAsTyped(m *member, dir string, flags ...string) {
+	command := exec.Command(m.command[0], append([]string{"-peers", c.peers}, flags...)...)
+	command.Dir = dir
+	m.Process = process.Start(c.t, command)
+}
+
 // start starts processes, and waits until they answer.
 func (c *cluster) start(members ...*member) {
 	c.t.Helper()
@@ -168,11 +184,16 @@ func (c *cluster) awaitEach(what string, members []*member, ok func(*member) boo
 }
 
 // do repeats a request until its outcome is known. It is for requests that may be executed twice.
-func (c *cluster) do(m *member, method, path, content string) (r response) {
+func (c *cluster) do(m *member, method, path, content string) response {
+	c.t.Helper()
+	return c.doWith(nil, m, method, path, content)
+}
+
+func (c *cluster) doWith(header http.Header, m *member, method, path, content string) (r response) {
 	c.t.Helper()
 	c.await(method+" "+path, func() bool {
 		var err error
-		r, err = c.curl.send(m.http, method, path, content, nil)
+		r, err = c.curl.send(m.http, method, path, content, header)
 		require.NoError(c.t, err)
 		return r.isFinal()
 	})

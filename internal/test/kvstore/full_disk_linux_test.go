@@ -12,7 +12,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/raft/raft"
 	"github.com/raft/raft/internal/test/process"
 	"github.com/raft/raft/internal/test/testenv"
 )
@@ -126,7 +125,7 @@ func (b *bulk) put(key int) (isWritten bool) {
 		r, err := b.curl.send(b.members[key%len(b.members)].http, "PUT", fmt.Sprint("/kv/bulk", key), bulkValue(b.versions[key]+1), nil)
 		require.NoError(b.t, err)
 		isWritten = r.code == http.StatusOK
-		return isWritten || r.code == http.StatusServiceUnavailable && strings.Contains(r.body, raft.ErrDiskFull.Error())
+		return isWritten || r.code == http.StatusServiceUnavailable && strings.Contains(r.body, "disk full")
 	})
 	if isWritten {
 		b.versions[key]++

@@ -106,7 +106,6 @@ func TestThreeProcesses(t *testing.T) {
 	quick := newClient(t, time.Second, "")
 	within(failoverLimit, "the failover", func() {
 		c.await("a write after the leader was killed", func() bool {
-			// Until they know the new leader, the others redirect to the dead one.
 			r, err := quick.send(followers[0].http, "PUT", "/kv/k", "after", nil)
 			return err == nil && r.code == http.StatusOK
 		})

@@ -27,29 +27,26 @@ func init() {
 }
 
 func serveWithFeed(args []string) error {
-	o, err := parseFlags(args, os.Stderr)
+	o, err := parseFlags(args)
 	if err != nil {
 		return err
 	}
-	listeners, err := listenAll(o)
+	peers, clients, err := o.listen(&o.own)
 	if err != nil {
 		return err
 	}
-	id := o.local[0].id
-	config := o.config(id)
-	config.Logger = newLogger(os.Stderr).Named(string(id))
+	config := o.config(o.own)
 	config.WitnessBytes, config.MaxUnappliedBytes = 32<<10, 8<<10
 	config.LogCacheBytes = 8 << 10 // so that readers use the disk, and a witness that lags gets a stub
 	config.ElectionTimeout, config.CompareInterval = 250*time.Millisecond, time.Second
-	r, err := newReplica(config, o.members, raft.NewTCPTransport(o.peers(), transportTimeout, raft.WithListener(listeners[id][0])))
+	s, err := newServer(o, o.own, config, peers, clients)
 	if err != nil {
 		return err
 	}
-	mountAdmin(r.server, r.node, false)
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
-	mountFeed(ctx, r.server, r.node)
-	return r.run(ctx, listeners[id][1])
+	mountFeed(ctx, s.http, s.node)
+	return s.run(ctx)
 }
 
 // mountFeed adds GET /feed?from=, which lasts until serving ends, POST /retain?from= and GET /backup.
@@ -65,7 +62,7 @@ func mountFeed(serving context.Context, server *http.Server, node *raft.Node) {
 			serveFeed(ctx, w, node, raft.Index(from))
 		case "/retain":
 			if err := node.RetainLog(r.Context(), raft.Index(from)); err != nil {
-				refuse(w, http.StatusConflict, err)
+				http.Error(w, err.Error(), http.StatusConflict)
 			}
 		case "/backup":
 			serveBackup(r.Context(), w, node)
@@ -79,7 +76,8 @@ var verbs = map[op]string{opSet: "set", opDelete: "delete", opSwap: "swap", opCr
 
 // serveFeed writes a line of JSON for each command, and one for the error at the end.
 func serveFeed(ctx context.Context, w http.ResponseWriter, node *raft.Node, from raft.Index) {
-	clearDeadlines(w)
+	controller := http.NewResponseController(w)
+	_, _ = controller.SetReadDeadline(time.Time{}), controller.SetWriteDeadline(time.Time{})
 	lines := json.NewEncoder(w)
 	for next, err := range node.Commands(ctx, from) {
 		var c command
@@ -90,7 +88,7 @@ func serveFeed(ctx context.Context, w http.ResponseWriter, node *raft.Node, from
 		if err != nil {
 			line["Error"], line["IsCompacted"] = err.Error(), errors.Is(err, raft.ErrCompacted)
 		}
-		if lines.Encode(line) != nil || http.NewResponseController(w).Flush() != nil {
+		if lines.Encode(line) != nil || controller.Flush() != nil {
 			return
 		}
 	}
@@ -100,13 +98,13 @@ func serveFeed(ctx context.Context, w http.ResponseWriter, node *raft.Node, from
 func serveBackup(ctx context.Context, w http.ResponseWriter, node *raft.Node) {
 	var backup, snapshot bytes.Buffer
 	if _, err := node.Backup(ctx, &backup); err != nil {
-		retryLater(w, err)
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
 	}
 	s := newStore()
 	info, err := raft.ReadBackup(&backup, &snapshot)
 	if err := errors.Join(err, s.Restore(snapshot.Bytes())); err != nil {
-		refuse(w, http.StatusInternalServerError, err)
+		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
 	values := map[string]string{}
