@@ -3,9 +3,11 @@ package raft
 import (
 	"context"
 	"io"
+	"time"
 
 	"github.com/raft/raft/internal/engine"
 	"github.com/raft/raft/internal/ops/hooks"
+	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/recovery"
 )
 
@@ -112,7 +114,7 @@ func WriteBackup(w io.Writer, last EntryID, state io.Reader) error {
 //   - [ErrInvalidChange] if member is invalid, or the backup ends beyond entry 3*2^46;
 //   - [ErrDataDirInUse] while another restore uses dataDir.
 func RestoreBackup(r io.Reader, dataDir string, member Member) error {
-	return recovery.RestoreDataDir(r, dataDir, member, engine.RandomOdd)
+	return recovery.RestoreDataDir(r, dataDir, proto.Member(member), engine.RandomOdd)
 }
 
 // InspectBackup reads and checks a whole backup. It returns the last entry that the backup covers, and the
@@ -123,29 +125,27 @@ func InspectBackup(r io.Reader) (last EntryID, stateBytes int64, err error) {
 }
 
 // BackupInfo says what a backup covers, and where it is from.
-//
-// Its fields are:
-//
-//	Index      Index  // the last entry that it covers
-//	Term       Term   // of that entry
-//	StateBytes int64  // the size of its state
-//	Checksum   uint32 // the CRC-32C of its state
-//
-//	// The rest is zero for a snapshot file, and for a backup from WriteBackup, SalvageBackup, or a release up to 0.3.0.
-//	// Only Founding is set for a snapshot or a salvage with sessions.
-//	Group       *GroupID  // nil unless it is from a replica on a Host
-//	Cluster     string    // Config.Cluster
-//	Fingerprint string    // as in Status
-//	Founding    string    // as in Status; empty if version 0.4.0 wrote it
-//	Time        time.Time // when it was taken
-type BackupInfo = recovery.BackupInfo
+type BackupInfo struct {
+	Index      Index  `json:"index"` // the last entry that it covers
+	Term       Term   `json:"term"`
+	StateBytes int64  `json:"state_bytes"`
+	Checksum   uint32 `json:"checksum"` // the CRC-32C of its state
+
+	// The rest may be zero for a snapshot file, and for a backup from WriteBackup, SalvageBackup or a release up to 0.3.0.
+	Group       *GroupID  `json:"group,omitempty"`       // nil unless it is from a Host
+	Cluster     string    `json:"cluster,omitempty"`     // Config.Cluster
+	Fingerprint string    `json:"fingerprint,omitempty"` // as in Status
+	Founding    string    `json:"founding,omitempty"`    // as in Status; empty if version 0.4.0 wrote it
+	Time        time.Time `json:"time,omitzero"`         // when it was taken
+}
 
 // DescribeBackup is [InspectBackup], and also says where the backup is from. [Node.Restore] and [RestoreBackup] accept a
 // backup of any group and cluster, so check that with this function first.
-func DescribeBackup(r io.Reader) (BackupInfo, error) { return recovery.CheckBackup(r) }
+func DescribeBackup(r io.Reader) (BackupInfo, error) { return ReadBackup(r, io.Discard) }
 
 // ReadBackup is [DescribeBackup], and also writes the state in the backup to state, as the state machine has written it.
 // [Node.Commands] from the index of the backup plus 1 continues that state. After an error, what state has received is of no use.
 func ReadBackup(r io.Reader, state io.Writer) (BackupInfo, error) {
-	return recovery.CopyState(r, state)
+	info, err := recovery.CopyState(r, state)
+	return BackupInfo(info), err
 }

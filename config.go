@@ -483,7 +483,7 @@ func (c *Config) replicaSettings(machine replica.MachineFuncs, hasStreams bool) 
 			DiskStallLimit: c.DiskStallLimit, SnapshotRate: c.SnapshotRate,
 		},
 		Procedures: procedure.Settings{
-			Self:    Member{ID: c.ID, Address: c.Address, Priority: c.Priority, Metadata: c.Metadata, Witness: c.Witness},
+			Self:    proto.Member{ID: c.ID, Address: c.Address, Priority: c.Priority, Metadata: c.Metadata, Witness: c.Witness},
 			Cluster: c.Cluster, Peers: c.Peers, Join: c.Join, ForwardsAll: c.ForwardAll, HasAdmit: c.Admit != nil,
 			MayHaveLostDisk:   c.Join && c.Repair && len(c.Peers) == 0,
 			ApplyErrors:       c.ApplyErrors,
@@ -495,7 +495,9 @@ func (c *Config) replicaSettings(machine replica.MachineFuncs, hasStreams bool) 
 		MaxPendingBytes: c.MaxPendingBytes, MaxBatchBytes: c.MaxBatchBytes,
 	}
 	if admit := c.Admit; admit != nil {
-		s.Admit = func(ctx context.Context, request proto.JoinRequest) error { return admit(ctx, JoinRequest(request)) }
+		s.Admit = func(ctx context.Context, request proto.JoinRequest) error {
+			return admit(ctx, publicJoinRequest(request))
+		}
 	}
 	if hasStreams {
 		s.Core.MaxInflightMessages = c.MaxInflightMessages

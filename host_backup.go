@@ -12,15 +12,12 @@ import (
 	"github.com/raft/raft/internal/recovery"
 )
 
-// GroupBackup is one file in a set of backups. A set is a directory with a backup of each group, and the file manifest.json,
-// which lists them.
-//
-// Its fields are:
-//
-//	Group GroupID
-//	File  string     // its path
-//	Info  BackupInfo // as the manifest has it; zero if there is no manifest
-type GroupBackup = recovery.GroupBackup
+// GroupBackup is one file in a set of backups. A set is a directory with a backup of each group, listed in manifest.json.
+type GroupBackup struct {
+	Group GroupID    `json:"group"`
+	File  string     `json:"file"`            // its path
+	Info  BackupInfo `json:"backup,omitzero"` // as the manifest has it; zero without a manifest
+}
 
 // Backup writes a set of backups to dir, with one for each group that has this host as a member. Each has all writes that were
 // acknowledged before the call. They are not of one moment. If groups are spread over more hosts, back up each host, or use
@@ -56,7 +53,7 @@ func (h *Host) Backup(ctx context.Context, dir string) ([]GroupBackup, error) {
 	if errors.As(err, new(recovery.RefusedError)) {
 		err = fmt.Errorf("%w; if that is intended, name another directory, or remove its %s, which loses no backup", err, recovery.ManifestName)
 	}
-	return backups, err
+	return convertAll(backups, publicBackup), err
 }
 
 // completeTimeouts is for how many election timeouts a call on all groups waits until the host has them all.
@@ -78,7 +75,10 @@ func (h *Host) groupsToBackUp(ctx context.Context) (groups []GroupID, isLeftOut 
 // files that are named after a group, such as 7 or 7.backup, so backups that were taken one by one can be restored together.
 //
 // The error matches [ErrCorrupt] if the set was interrupted or its manifest is damaged, and [ErrNoData] if there is no backup.
-func ReadBackupSet(dir string) ([]GroupBackup, error) { return recovery.ReadSet(dir) }
+func ReadBackupSet(dir string) ([]GroupBackup, error) {
+	backups, err := recovery.ReadSet(dir)
+	return convertAll(backups, publicBackup), err
+}
 
 // VerifyBackupSet is [ReadBackupSet], and also reads and checks each backup. If one is missing, damaged, or not the one that
 // the manifest lists, the error matches [ErrCorrupt].
@@ -94,7 +94,7 @@ func VerifyBackupSet(ctx context.Context, dir string) ([]GroupBackup, error) {
 	if err != nil {
 		return nil, fmt.Errorf("raft: cannot verify the set of backups in %s: %w", dir, err)
 	}
-	return backups, nil
+	return convertAll(backups, publicBackup), nil
 }
 
 // RestoreHost makes each backup a new group in the directory of a host that is not running, as [RestoreBackup] does for a
@@ -114,5 +114,6 @@ func VerifyBackupSet(ctx context.Context, dir string) ([]GroupBackup, error) {
 //   - [ErrInvalidChange] if hostDir belongs to another host, two backups are of one group, or their cluster names differ;
 //   - [ErrDataDirInUse] if the host is running, and [ErrDiskFull] if the groups do not fit.
 func RestoreHost(ctx context.Context, hostDir string, member Member, backups []GroupBackup) error {
-	return recovery.HostRestore{Member: member, Backups: backups, Draw: engine.RandomOdd}.Into(ctx, hostDir)
+	r := recovery.HostRestore{Member: proto.Member(member), Backups: convertAll(backups, GroupBackup.internal), Draw: engine.RandomOdd}
+	return r.Into(ctx, hostDir)
 }

@@ -8,74 +8,75 @@ import (
 )
 
 // HostSurvivor describes the directory of a host that is not running. As JSON it can be taken to another machine.
-//
-// Its fields are:
-//
-//	Host     NodeID
-//	Replicas []ReplicaSurvivor // sorted by group
-type HostSurvivor = recovery.HostSurvivor
+type HostSurvivor struct {
+	Host     NodeID            `json:"host"`
+	Replicas []ReplicaSurvivor `json:"replicas"` // sorted by group
+}
 
 // ReplicaSurvivor is one replica in a [HostSurvivor].
-//
-// Its fields are:
-//
-//	Group GroupID
-//	Survivor
-//	Cluster string // the fingerprint, in hexadecimal digits
-//
-//	// Problem says why the replica can neither vote nor be recovered. Survivor may then be incomplete.
-//	Problem string
-//	Damaged bool // that is the reason
-//
-//	// The rest is for PlanRecovery.
-//	Incarnation     uint64
-//	Configuration   []byte
-//	IsJustRecovered bool // it has not run since a recovery
-//
-// Its methods are:
-//
-//	UnmarshalJSON(data []byte) error // refuses a description of version 0.4.0, which is silent on Diverged
-type ReplicaSurvivor = recovery.ReplicaSurvivor
+type ReplicaSurvivor struct {
+	Group GroupID `json:"group"`
+	Survivor
+	Cluster string `json:"cluster"` // the fingerprint, in hexadecimal
+
+	// Problem says why the replica can neither vote nor be recovered. Survivor may then be incomplete.
+	Problem string `json:"problem,omitempty"`
+	Damaged bool   `json:"damaged,omitempty"` // the problem is damage
+
+	// The rest is for PlanRecovery.
+	Incarnation     uint64 `json:"incarnation,string"`
+	Configuration   []byte `json:"configuration"`
+	IsJustRecovered bool   `json:"is_just_recovered,omitempty"` // it has not run since a recovery
+}
+
+// UnmarshalJSON refuses a description from version 0.4.0, which lacks Diverged, with [ErrInvalidChange].
+func (r *ReplicaSurvivor) UnmarshalJSON(data []byte) error {
+	read := r.internal()
+	err := read.UnmarshalJSON(data)
+	*r = publicReplicaSurvivor(read)
+	return err
+}
 
 // InspectHost is [InspectSurvivor] for all replicas of a host. Damage that is confined to one of them is no error, and shows
 // in its Problem.
 func InspectHost(ctx context.Context, hostDir string) (HostSurvivor, error) {
-	return recovery.InspectHost(ctx, hostDir, nil)
+	s, err := recovery.InspectHost(ctx, hostDir, nil)
+	return publicHostSurvivor(s), err
 }
 
 // VerifyHost is [InspectHost] with the full check of [VerifyDataDir].
 func VerifyHost(ctx context.Context, hostDir string) (HostSurvivor, error) {
-	return recovery.InspectHost(ctx, hostDir, nil, recovery.Thorough...)
+	s, err := recovery.InspectHost(ctx, hostDir, nil, recovery.Thorough...)
+	return publicHostSurvivor(s), err
 }
 
 // RecoveryPlan says what [RecoverHost] does.
-//
-// Its fields are:
-//
-//	Lost   []NodeID        // the members that are not among the survivors, and so count as lost for good
-//	Groups []GroupRecovery // those with a replica among the survivors, sorted
-type RecoveryPlan = recovery.RecoveryPlan
+type RecoveryPlan struct {
+	Lost   []NodeID        `json:"lost"`   // the members that are not among the survivors, and count as lost for good
+	Groups []GroupRecovery `json:"groups"` // those with a surviving replica, sorted
+}
 
-// GroupRecovery is the part of a [RecoveryPlan] that concerns one group. A group with neither HasMajority nor a Survivor
-// cannot be recovered, and Warning says why.
-//
-// Its fields are:
-//
-//	Group       GroupID
-//	HasMajority bool     // the survivors can elect a leader, so its members stay as they are
-//	Survivor    NodeID   // the host with the newest log among those with a sound state, which becomes its only member
-//	Discards    []NodeID // the hosts that delete their replicas, because the survivor has all that those have
-//	Warning     string   // the words may change between releases
-//
-//	// LacksSnapshot says that the survivor has neither the first entries nor a snapshot of them. That is normal only for a
-//	// DurableStateMachine. Otherwise bring the snapshots back first.
-//	LacksSnapshot bool
-type GroupRecovery = recovery.GroupRecovery
+// GroupRecovery is the plan for one group. A group with neither HasMajority nor a Survivor cannot be recovered, and
+// Warning says why.
+type GroupRecovery struct {
+	Group       GroupID  `json:"group"`
+	HasMajority bool     `json:"has_majority,omitempty"` // the survivors can elect a leader, so the members stay
+	Survivor    NodeID   `json:"survivor,omitempty"`     // becomes the only member; it has the newest log among those with a sound state
+	Discards    []NodeID `json:"discards,omitempty"`     // the hosts that delete their replicas, because Survivor has all their entries
+	Warning     string   `json:"warning,omitempty"`
+
+	// LacksSnapshot says that Survivor has neither the first entries nor a snapshot of them. That is normal only for a
+	// DurableStateMachine. Otherwise bring the snapshots back first.
+	LacksSnapshot bool `json:"lacks_snapshot,omitempty"`
+}
 
 // PlanRecovery says how the groups of these hosts get a majority again, if all other hosts are lost for good. It changes nothing.
 // The order of the survivors does not matter. The error matches [ErrInvalidChange] if a host is given twice, or a description
 // is invalid.
-func PlanRecovery(survivors ...HostSurvivor) (RecoveryPlan, error) { return recovery.Plan(survivors) }
+func PlanRecovery(survivors ...HostSurvivor) (RecoveryPlan, error) {
+	plan, err := recovery.Plan(convertAll(survivors, HostSurvivor.internal))
+	return publicPlan(plan), err
+}
 
 // RecoverHost does the part of the plan of [PlanRecovery] that concerns the host in hostDir. It recovers the groups for which
 // that host is the survivor, as [RecoverCluster] does, and can lose acknowledged commands in the same way.
@@ -86,5 +87,5 @@ func PlanRecovery(survivors ...HostSurvivor) (RecoveryPlan, error) { return reco
 // The error matches [ErrInvalidChange] if the host is not among the survivors, or a replica that is to be changed differs from
 // its description. No file was changed then. Further errors are those of RecoverCluster.
 func RecoverHost(ctx context.Context, hostDir string, survivors ...HostSurvivor) error {
-	return recovery.HostRecovery{Survivors: survivors, Draw: engine.RandomOdd}.In(ctx, hostDir)
+	return recovery.HostRecovery{Survivors: convertAll(survivors, HostSurvivor.internal), Draw: engine.RandomOdd}.In(ctx, hostDir)
 }

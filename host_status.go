@@ -175,7 +175,7 @@ func (h *Host) Overview(options ReadyOptions) HostOverview {
 			Voters: clone(g.Voters), Learners: clone(g.Learners), Changing: g.Changing, Promoting: g.Promoting,
 			Witness: h.witnessOf(g), WitnessBytes: g.WitnessBytes, OneCopySince: g.OneCopySince,
 			RetainedFrom: g.RetainedFrom, RetentionLost: g.RetentionLost,
-			Damaged: g.Damaged, LastRepair: g.LastRepair, Transfers: slices.Clone(g.Transfers),
+			Damaged: g.Damaged, LastRepair: g.LastRepair, Transfers: convertAll(g.Transfers, publicTransfer),
 		}
 	}
 	return o
@@ -234,15 +234,12 @@ type GroupStatus struct {
 	Transfers []GroupTransfer `json:"transfers,omitempty"`
 }
 
-// GroupTransfer is the part of one replica in the transfer of a snapshot. Its Index is 0 while a leader sends
-// nothing, because the transfer has not begun or the member restores the snapshot.
-//
-// Its fields are:
-//
-//	SnapshotTransfer
-//	Direction string // "send", "receive" or "restore"
-//	WaitsFor  string // as in PeerStatus; only the sender knows it
-type GroupTransfer = proto.GroupTransfer
+// GroupTransfer is the part of one replica in the transfer of a snapshot. Its Index is 0 while a leader sends nothing.
+type GroupTransfer struct {
+	SnapshotTransfer
+	Direction string `json:"direction"`           // "send", "receive" or "restore"
+	WaitsFor  string `json:"waits_for,omitempty"` // as in PeerStatus; only the sender knows it
+}
 
 // GroupState is the health of a replica and its group in one word. Later releases may add states.
 type GroupState string

@@ -1,33 +1,28 @@
 package raft
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 )
 
 // Member is a node that takes part in a cluster.
-//
-// Its fields are:
-//
-//	ID      NodeID     // the node's Config.ID
-//	Address string     // where the other members reach the node
-//	Role    MemberRole // how the member counts; each call that takes a Member says what 0 means
-//
-//	// Priority is how much the member is preferred as leader. Leadership moves to the voter of the highest
-//	// priority among those that can serve. The default is 0.
-//	Priority uint8
-//
-//	// Metadata belongs to the application. All members return it in Status. At most 4 KiB.
-//	Metadata []byte
-//
-//	// Witness reports that the member has no state, see Config.Witness. Calls that take a Member ignore it.
-//	Witness bool
-type Member = proto.Member
+type Member struct {
+	ID      NodeID     `json:"id"`
+	Address string     `json:"address"`       // where the other members reach it
+	Role    MemberRole `json:"role,omitzero"` // each call that takes a Member says what 0 means
+
+	// Priority is how much the member is preferred as leader. Among the voters that can serve, the highest leads.
+	Priority uint8 `json:"priority,omitempty"`
+
+	// Metadata belongs to the application, and all members return it in Status. At most 4 KiB.
+	Metadata []byte `json:"metadata,omitempty"`
+
+	// Witness reports the member's Config.Witness. Calls that take a Member ignore it.
+	Witness bool `json:"witness,omitempty"`
+}
 
 // MemberRole says how a member counts. The numbers are part of the protocol and of the disk format.
 type MemberRole = proto.MemberRole
@@ -41,16 +36,13 @@ const (
 )
 
 // MemberChange is one of the changes that [Node.ChangeMembers] makes together.
-//
-// Its fields are:
-//
-//	Kind   ChangeKind // whether to add, update or remove the member
-//	Member Member     // the member as it is to be; a removal uses only its ID
-//
-//	// Force makes the leader accept changes that leave too few reachable voters: no majority, or no majority after
-//	// one more failure. It is enough to set Force in one of the changes that are made together.
-//	Force bool
-type MemberChange = proto.MemberChange
+type MemberChange struct {
+	Kind   ChangeKind
+	Member Member // as it is to be
+
+	// Force, in any one of the changes, lets them leave too few reachable voters. The cluster may then stop.
+	Force bool
+}
 
 // ChangeKind says what a [MemberChange] does.
 type ChangeKind = proto.ChangeKind
@@ -90,11 +82,7 @@ const (
 //   - [ErrInvalidChange]: the list is invalid, or is no majority of Config.Peers.
 //   - [ErrConfig]: this node has Config.Peers, and is not among them.
 func (n *Node) Found(ctx context.Context, members ...Member) error {
-	members = slices.Clone(members)
-	for i := range members {
-		members[i].Metadata = bytes.Clone(members[i].Metadata)
-	}
-	_, err := n.replica.RunProcedure(ctx, procedure.NewFound(members, n.replica.DeadlineOf(ctx) > 0))
+	_, err := n.replica.RunProcedure(ctx, procedure.NewFound(convertAll(members, Member.internalCopy), n.replica.DeadlineOf(ctx) > 0))
 	return err
 }
 
@@ -143,8 +131,7 @@ func (n *Node) AddVoter(ctx context.Context, member Member) error {
 // For other errors see [Node.AddVoter] and [Node.ChangeMembers]. If something may have changed before such an
 // error, EnsureMember returns an [*OutcomeUnknownError] with that error as its cause.
 func (n *Node) EnsureMember(ctx context.Context, member Member) error {
-	member.Metadata = bytes.Clone(member.Metadata)
-	_, err := n.replica.RunProcedure(ctx, procedure.NewEnsureMember(member, n.replica.DeadlineOf(ctx)))
+	_, err := n.replica.RunProcedure(ctx, procedure.NewEnsureMember(member.internalCopy(), n.replica.DeadlineOf(ctx)))
 	return err
 }
 
@@ -163,10 +150,9 @@ func (n *Node) EnsureMember(ctx context.Context, member Member) error {
 // The error matches [ErrUnknownMember] if old is no member, and [ErrMemberExists] if member is a voter already or has another
 // address. [Node.ChangeMembers] lists further errors.
 func (n *Node) ReplaceMember(ctx context.Context, old NodeID, member Member) error {
-	member.Metadata = bytes.Clone(member.Metadata)
-	_, err := n.replica.RunProcedure(ctx, procedure.NewReplaceMember(old, member, n.replica.DeadlineOf(ctx)))
+	_, err := n.replica.RunProcedure(ctx, procedure.NewReplaceMember(old, member.internalCopy(), n.replica.DeadlineOf(ctx)))
 	if old == n.config.ID && errors.Is(err, ErrOutcomeUnknown) && errors.Is(n.Err(), ErrRemoved) {
-		last := proto.Configuration{Members: n.Status().Members}
+		last := proto.Configuration{Members: n.engine.Status().Members}
 		if last.Slot(old).ID == "" && last.Slot(member.ID).ID != "" {
 			return nil
 		}
@@ -239,10 +225,10 @@ func (n *Node) wasRemovedDuring(err error) bool {
 // repair or the replacement of its incarnation. An update that changes such a member and gives its role as Learner
 // needs expected, because it may or may not be meant as a demotion.
 func (n *Node) ChangeMembers(ctx context.Context, expected Index, changes ...MemberChange) (Index, error) {
-	c := cloneCall(proto.MemberCall{Expected: expected, Changes: changes})
+	c := proto.MemberCall{Expected: expected, Changes: convertAll(changes, MemberChange.internalCopy)}
 	result, err := n.replica.RunProcedure(ctx, procedure.NewChangeMembers(c, n.replica.DeadlineOf(ctx)))
 	if c.Removes(n.config.ID) && n.wasRemovedDuring(err) {
-		if last := n.Status(); c.HoldsIn(proto.Configuration{Members: last.Members}) {
+		if last := n.engine.Status(); c.HoldsIn(proto.Configuration{Members: last.Members}) {
 			return last.ConfigurationIndex, nil
 		}
 	}
@@ -251,15 +237,6 @@ func (n *Node) ChangeMembers(ctx context.Context, expected Index, changes ...Mem
 
 // callLeader makes a call about a member on this node or, with ForwardAll, on the leader.
 func (n *Node) callLeader(ctx context.Context, kind ForwardKind, member Member) error {
-	_, err := n.replica.RunProcedure(ctx, procedure.NewLeaderCall(kind, cloneCall(proto.NewMemberCall(member)), n.replica.DeadlineOf(ctx)))
+	_, err := n.replica.RunProcedure(ctx, procedure.NewLeaderCall(kind, proto.NewMemberCall(member.internalCopy()), n.replica.DeadlineOf(ctx)))
 	return err
-}
-
-// cloneCall returns a call that shares no memory with its caller.
-func cloneCall(c proto.MemberCall) proto.MemberCall {
-	c.Changes = slices.Clone(c.Changes)
-	for i := range c.Changes {
-		c.Changes[i].Member.Metadata = bytes.Clone(c.Changes[i].Member.Metadata)
-	}
-	return c
 }

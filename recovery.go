@@ -4,6 +4,7 @@ import (
 	"io"
 
 	"github.com/raft/raft/internal/engine"
+	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/recovery"
 )
 
@@ -11,51 +12,40 @@ import (
 // the only member of its own cluster.
 
 // Survivor describes the data directory of a node that is not running.
-//
-// Its fields are:
-//
-//	ID          NodeID   // the node that owns the directory
-//	Fingerprint [16]byte // the fingerprint of its cluster
-//	Term        Term     // the latest term that it has seen
-//
-//	// LastIndex and LastTerm identify the last entry of the log. Later entries that only lost members had are lost
-//	// with them. Of two survivors, the one with the higher LastTerm has the more up-to-date log. If the terms are
-//	// equal, the higher LastIndex decides.
-//	LastIndex Index
-//	LastTerm  Term
-//
-//	// CommitIndex is the last entry known to be committed. Later entries may also be committed and acknowledged,
-//	// but a survivor cannot tell.
-//	CommitIndex Index
-//
-//	FirstIndex         Index    // where the log starts
-//	SnapshotIndex      Index    // the last entry that the newest snapshot covers; 0 if there is none
-//	CheckpointIndex    Index    // the entry of the intact checkpoint of a DurableStateMachine; 0 if there is none
-//	ConfigurationIndex Index    // the last configuration in the log
-//	Members            []Member // the members in that configuration
-//
-//	// Departing is the node itself, if Members lacks it and its removal is not known to be committed. Such a node
-//	// can be recovered. In all other cases Departing is nil.
-//	Departing *Member
-//
-//	// OlderCopy says that the replica's host has found its directory to be an older copy. The log may lack entries
-//	// that the replica has acknowledged.
-//	OlderCopy bool
-//
-//	// Witness says that the node is a witness, which has no state and cannot be recovered. If its log is the most
-//	// up-to-date one, the other survivors may lack acknowledged entries.
-//	Witness bool
-//
-//	// Diverged says that its state has differed from the majority's or may have, and has not agreed since. A recovery
-//	// from it makes that state the cluster's.
-//	Diverged bool
-//
-//	// Split says that the members' states have differed, and that no majority has agreed since.
-//	Split bool
-//
-//	// RetainedFrom is the first entry that the log keeps for Node.RetainLog; 0 if there is none.
-//	RetainedFrom Index
-type Survivor = recovery.Survivor
+type Survivor struct {
+	ID          NodeID   `json:"id"`
+	Fingerprint [16]byte `json:"-"`    // of its cluster
+	Term        Term     `json:"term"` // the latest that it has seen
+
+	// LastIndex and LastTerm identify the last entry. The most up-to-date log has the highest LastTerm, and then the
+	// highest LastIndex.
+	LastIndex Index `json:"last_index"`
+	LastTerm  Term  `json:"last_term"`
+
+	CommitIndex        Index    `json:"commit_index"` // later entries may also have been acknowledged
+	FirstIndex         Index    `json:"first_index"`
+	SnapshotIndex      Index    `json:"snapshot_index"`             // of the newest snapshot, or 0
+	CheckpointIndex    Index    `json:"checkpoint_index,omitempty"` // of the intact checkpoint of a DurableStateMachine, or 0
+	ConfigurationIndex Index    `json:"configuration_index"`        // the last configuration in the log
+	Members            []Member `json:"members"`                    // in that configuration
+
+	// Departing is the node itself, if Members lacks it and its removal is not known to be committed. It can be recovered.
+	Departing *Member `json:"departing,omitempty"`
+
+	// OlderCopy says that its host has found the directory to be an older copy, which may lack acknowledged entries.
+	OlderCopy bool `json:"older_copy,omitempty"`
+
+	// Witness says that it has no state and cannot be recovered. If its log is the most up-to-date, the other
+	// survivors may lack acknowledged entries.
+	Witness bool `json:"witness,omitempty"`
+
+	Diverged     bool  `json:"diverged"`                // see CauseDiverged; a recovery makes its state the cluster's
+	Split        bool  `json:"split,omitempty"`         // as in Comparison
+	RetainedFrom Index `json:"retained_from,omitempty"` // see Node.RetainLog
+}
+
+// String returns what an operator needs to know before a recovery.
+func (s Survivor) String() string { return s.internal().String() }
 
 // InspectSurvivor reads and checks the data directory of a node that is not running. It changes
 // nothing, so the directory may be on a read-only medium. Compare all survivors before you recover
@@ -65,13 +55,15 @@ type Survivor = recovery.Survivor
 // that path. [VerifyDataDir], [InspectLog], [RecoverCluster] and [SalvageBackup] accept such a path too. The error
 // matches [ErrNoData] if the host has no replica of the group.
 func InspectSurvivor(dataDir string) (Survivor, error) {
-	return recovery.InspectDataDir(dataDir)
+	s, err := recovery.InspectDataDir(dataDir)
+	return publicSurvivor(s), err
 }
 
 // VerifyDataDir is [InspectSurvivor] with a full check: it reads every entry and every snapshot, even those that a
 // node does not need to start. If there is damage, the error wraps a [*CorruptError] for each damaged file.
 func VerifyDataDir(dataDir string) (Survivor, error) {
-	return recovery.VerifyDir(dataDir)
+	s, err := recovery.VerifyDir(dataDir)
+	return publicSurvivor(s), err
 }
 
 // RecoverCluster makes a node the only member of its cluster, permanently. Use it when a majority of the voters is
@@ -130,7 +122,8 @@ func VerifyDataDir(dataDir string) (Survivor, error) {
 //     an invalid field. Or the node was never added, knows that its removal is committed, or has not got its log
 //     back after a repair. Or the log ends beyond entry 3*2^46.
 func RecoverCluster(dataDir string, member Member) (Survivor, error) {
-	return recovery.RecoverDataDir(dataDir, member, engine.RandomOdd)
+	s, err := recovery.RecoverDataDir(dataDir, proto.Member(member), engine.RandomOdd)
+	return publicSurvivor(s), err
 }
 
 // SalvageBackup writes a backup with the newest undamaged snapshot in the directory of a node that is not

@@ -153,74 +153,58 @@ const (
 	CauseNoCommit       Cause = proto.CauseNoCommit       // its leader has committed no entry of its own term, so reads wait
 )
 
-// ScrubStatus is the result of reading and checking the log and the snapshots of a node.
-//
-// Its fields are:
-//
-//	Ended time.Time // when the scrub ended
-//	Bytes uint64    // how many bytes it read
-//	Found string    // the first damage, or why a file could not be checked; empty if all is well
-type ScrubStatus = proto.ScrubStatus
+// ScrubStatus is the result of a scrub, see Config.ScrubInterval.
+type ScrubStatus struct {
+	Ended time.Time `json:"ended"`
+	Bytes uint64    `json:"bytes"`           // how many it read
+	Found string    `json:"found,omitempty"` // the first damage, or why a file could not be checked; empty if all is well
+}
 
-// Comparison is what a node has found when members last compared the checksums of their states, see
-// [ChecksumStateMachine].
-//
-// Its fields are:
-//
-//	Index    Index  // the last entry that the compared states reflect
-//	Checksum uint64 // the checksum of this node's state
-//
-//	// Compared lists the members whose checksums this node knows, including itself. They all have this node's
-//	// ApplicationVersion.
-//	Compared []NodeID
-//
-//	// Differing lists the members whose state is not that of a majority of the voters. A member stays listed until
-//	// it agrees with a majority, changes its ApplicationVersion or is removed. A node remembers across restarts
-//	// that its own state differs. After a restart only Index and Differing are set, until the next comparison.
-//	Differing []NodeID
-//
-//	// Split says that the states of other members differ and no majority agrees, so that no member can be named as
-//	// the wrong one.
-//	Split bool
-type Comparison = proto.Comparison
+// Comparison is the result of a comparison of the members' states, see [ChecksumStateMachine].
+type Comparison struct {
+	Index    Index    `json:"index"`           // the last entry that the states reflect
+	Checksum uint64   `json:"checksum,string"` // of this node's state
+	Compared []NodeID `json:"compared"`        // the members whose checksums this node knows, including itself
+
+	// Differing lists the members whose state is not that of a majority of the voters. Each stays listed until it
+	// agrees, changes its ApplicationVersion or is removed. After a restart only Index and Differing are set at first.
+	Differing []NodeID `json:"differing,omitempty"`
+
+	// Split says that states differ and no majority agrees, so no member can be named as wrong.
+	Split bool `json:"split,omitempty"`
+}
 
 // PeerStatus is what a leader knows about another member.
-//
-// Its fields are:
-//
-//	ID            NodeID        // the member
-//	Match         Index         // up to here its log is known to be durable and equal to the leader's
-//	Next          Index         // the next entry to send to it
-//	Replicating   bool          // false while the leader looks for the point where the logs agree
-//	Inflight      int           // how many AppendEntries are in flight to it
-//	InflightBytes int           // the size of the entries in flight to it
-//	LastContact   time.Duration // the time since its last answer
-//	RoundTrip     time.Duration // the round-trip time of heartbeats, as a moving average
-//	Trouble       string        // what is wrong with it, in words; empty if nothing is known
-//
-//	// Snapshot is the snapshot that is being sent to the member, or nil.
-//	Snapshot *SnapshotTransfer
-//
-//	// WaitsFor says what a member that needs a snapshot waits for, and is empty for any other. It is "turn" (other
-//	// transfers), "state" (the leader's state machine or disk), "rate_limit", "receiver" (the link, or the member's
-//	// disk) or "restore" (the member's state machine). Later releases may add values.
-//	WaitsFor string
-type PeerStatus = proto.PeerStatus
+type PeerStatus struct {
+	ID            NodeID            `json:"id"`
+	Match         Index             `json:"match"`              // up to here its log is durable and equals the leader's
+	Next          Index             `json:"next"`               // the next entry to send
+	Replicating   bool              `json:"replicating"`        // false while the leader looks for where the logs agree
+	Inflight      int               `json:"inflight"`           // unanswered AppendEntries
+	InflightBytes int               `json:"inflight_bytes"`     // the size of their entries
+	LastContact   time.Duration     `json:"last_contact_ns"`    // the time since its last answer
+	RoundTrip     time.Duration     `json:"round_trip_ns"`      // of heartbeats, as a moving average
+	Trouble       string            `json:"trouble,omitempty"`  // what is wrong with it, if anything is known
+	Snapshot      *SnapshotTransfer `json:"snapshot,omitempty"` // being sent to it, or nil
 
-// SnapshotTransfer is the progress of a snapshot from a leader to a follower.
-//
-// Its fields are:
-//
-//	Peer           NodeID // the node at the other end of the transfer
-//	Index          Index  // the last entry that the snapshot covers
-//	Done           uint64 // the bytes transferred so far
-//	Total          uint64 // the size of the snapshot in bytes; 0 if not known yet, as while it is streamed
-//	BytesPerSecond int64  // the average speed since the transfer began
-type SnapshotTransfer = proto.SnapshotTransfer
+	// WaitsFor says what a member that needs a snapshot waits for: "turn" (other transfers), "state" (the leader's
+	// state machine or disk), "rate_limit", "receiver" (the link, or the member's disk) or "restore" (the member's
+	// state machine). Later releases may add values.
+	WaitsFor string `json:"waits_for,omitempty"`
+}
+
+// SnapshotTransfer is the progress of a snapshot that is being sent, restored or backed up.
+type SnapshotTransfer struct {
+	Peer           NodeID `json:"peer"`             // the other end; empty for a restore or a backup
+	Index          Index  `json:"index"`            // the last entry that the snapshot covers
+	Done           uint64 `json:"done"`             // bytes so far
+	Total          uint64 `json:"total"`            // bytes in all; 0 if not known yet
+	BytesPerSecond int64  `json:"bytes_per_second"` // the average since the start
+}
 
 // Status returns what the node knows at this moment. It waits for the event loop, which never
 // blocks.
-func (n *Node) Status() Status { return Status(n.engine.Status()) }
+func (n *Node) Status() Status { return publicStatus(n.engine.Status()) }
 
 // ReadyOptions adjust [Status.Readiness]. The zero value suits a readiness probe.
 type ReadyOptions struct {
@@ -263,7 +247,7 @@ func (r Readiness) Err() error {
 //	voter     it votes, if it is meant to, and has disk space for commands if the others have
 //	leader    it hears from a leader that commits, and can call it, and enough voters to do without it
 func (s Status) Readiness(options ReadyOptions) Readiness {
-	return readinessOf(proto.Status(s).Readiness(proto.ReadyOptions(options)))
+	return readinessOf(s.internal().Readiness(proto.ReadyOptions(options)))
 }
 
 func readinessOf(checks proto.Readiness) Readiness {

@@ -124,28 +124,28 @@ type Contact = proto.Contact
 //	Data  []byte // the data of the entry: the configuration, in an encoding of this package
 type ConfigurationEntry = proto.ConfigurationEntry
 
-// MemoryStorage is a [Storage] in memory, for tests and for clusters whose data may vanish with
-// their processes. It keeps only what was saved: a new node with the MemoryStorage of a stopped one
-// continues where that one stopped.
-//
-// Its methods are:
-//
-//	// Snapshots returns a store that is in memory too.
-//	Snapshots() *SnapshotStore
-//
-//	// Load returns what was saved.
-//	Load() (StorageState, error)
-//
-//	// Save keeps the batch. It returns [ErrInvalidMessage] for one that does not fit the log: entries
-//	// after a gap, or a conflict with committed entries.
-//	Save(batch SaveBatch) error
-//
-//	// Entries returns entries from first up to last.
-//	Entries(first, last Index, maxBytes int) (Entries, error)
-type MemoryStorage = store.MemoryStorage
+// MemoryStorage is a [Storage] in memory, for tests and for clusters whose data may vanish with their processes. A new
+// node with the MemoryStorage of a stopped one continues where that one stopped.
+type MemoryStorage struct {
+	inner store.MemoryStorage
+}
 
 // NewMemoryStorage returns an empty MemoryStorage.
-func NewMemoryStorage() *MemoryStorage { return store.NewMemoryStorage() }
+func NewMemoryStorage() *MemoryStorage { return &MemoryStorage{*store.NewMemoryStorage()} }
+
+// Load implements [Storage].
+func (s *MemoryStorage) Load() (StorageState, error) { return s.inner.Load() }
+
+// Save implements [Storage]. It returns [ErrInvalidMessage] for a batch that does not fit the log.
+func (s *MemoryStorage) Save(batch SaveBatch) error { return s.inner.Save(batch) }
+
+// Entries implements [Storage].
+func (s *MemoryStorage) Entries(first, last Index, maxBytes int) (Entries, error) {
+	return s.inner.Entries(first, last, maxBytes)
+}
+
+// Snapshots returns a store that is in memory too.
+func (s *MemoryStorage) Snapshots() *SnapshotStore { return s.inner.Snapshots() }
 
 // CheckStorage checks an implementation of [Storage]. Call it in a test. It saves, reads, replaces and compacts
 // entries, and checks the contents after each step and again after a restart.

@@ -64,7 +64,7 @@ func (h *handler) serveRestore(w http.ResponseWriter, r *http.Request) {
 }
 
 // checkOrigin returns an error for a backup of another group or cluster.
-func (h *handler) checkOrigin(info raft.BackupInfo) error {
+func (h *handler) checkOrigin(info recovery.BackupInfo) error {
 	var cluster string
 	_ = h.node.Tune(func(config *raft.Config) { cluster = config.Cluster }) // it changes nothing
 	if err := recovery.Mismatch(info, h.group, cluster); err != nil {
@@ -76,13 +76,13 @@ func (h *handler) checkOrigin(info raft.BackupInfo) error {
 // ownBackup is a backup that fails at its first read unless its origin passes a check.
 type ownBackup struct {
 	source  io.Reader
-	check   func(raft.BackupInfo) error // nil after the first read
+	check   func(recovery.BackupInfo) error // nil after the first read
 	refusal error
 }
 
 func (b *ownBackup) Read(p []byte) (int, error) {
 	if b.check != nil {
-		var info raft.BackupInfo
+		var info recovery.BackupInfo
 		info, b.source = recovery.PeekBackup(b.source)
 		b.refusal, b.check = b.check(info), nil
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/ops/hooks"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/sim"
 )
@@ -125,7 +126,7 @@ func (r *run) awaitAll(holds func(leader, member proto.Status) bool) {
 			h.start()
 			if h.process != nil {
 				s := h.process.node.Status()
-				all, states = all && holds(status, s), states+"\n"+describe(raft.Status(s))
+				all, states = all && holds(status, s), states+"\n"+describe(publicStatus(s))
 			}
 		}
 		if all {
@@ -219,7 +220,7 @@ func (r *run) operate() {
 		return
 	}
 	r.configuration = s.ConfigurationIndex
-	change := raft.MemberChange{Member: raft.Member{ID: idOf(h.number), Address: addressOf(h.number), Role: raft.Voter}, Force: true}
+	change := proto.MemberChange{Member: proto.Member{ID: idOf(h.number), Address: addressOf(h.number), Role: raft.Voter}, Force: true}
 	switch {
 	case len(s.Members) < len(r.hosts):
 		h.lost = false
@@ -227,7 +228,7 @@ func (r *run) operate() {
 		change.Kind, change.Member.Role = raft.ChangeAdd, raft.Learner
 	case h.lost:
 		change.Kind = raft.ChangeRemove
-	case !isVoter(raft.Status(s), change.Member.ID):
+	case !isVoter(publicStatus(s), change.Member.ID):
 		change.Kind = raft.ChangeUpdate
 	default:
 		r.replacing = nil
@@ -236,3 +237,5 @@ func (r *run) operate() {
 	}
 	leader.process.node.ChangeMembers(s.ConfigurationIndex, change)
 }
+
+func publicStatus(s proto.Status) raft.Status { return hooks.PublicStatus(s).(raft.Status) }

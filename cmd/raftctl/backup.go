@@ -9,7 +9,6 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/raft/raft"
 	"github.com/raft/raft/internal/recovery"
 )
 
@@ -108,7 +107,7 @@ type receiver struct {
 	destination io.Writer
 
 	received download
-	info     raft.BackupInfo
+	info     recovery.BackupInfo
 }
 
 // receive checks a download while it copies it. If it fails, retry says whether the destination is
@@ -148,7 +147,7 @@ func (w *errorRecorder) Read(p []byte) (int, error) {
 }
 
 // describeBackup says what an intact backup covers, and where it is from.
-func describeBackup(info raft.BackupInfo) string {
+func describeBackup(info recovery.BackupInfo) string {
 	text := fmt.Sprintf(backupSummary, info.Index, info.Term, info.StateBytes)
 	if info.Time.IsZero() {
 		return text

@@ -74,7 +74,7 @@ func (t *tool) backupSet(ctx context.Context) error {
 
 // confirmSmallerSet warns if the directory has a set with further groups. It asks if the flags leave one of those out.
 func (t *tool) confirmSmallerSet(groups []raft.GroupID) error {
-	earlier, _ := raft.ReadBackupSet(t.args[0]) // there may be none
+	earlier, _ := recovery.ReadSet(t.args[0]) // there may be none
 	dropped := without(groupsOf(earlier), groups)
 	if len(dropped) == 0 {
 		return nil
@@ -112,7 +112,7 @@ func (t *tool) backupGroup(ctx context.Context, f fleet, group raft.GroupID, fil
 	}
 }
 
-func groupsOf(backups []raft.GroupBackup) (groups []raft.GroupID) {
+func groupsOf(backups []recovery.GroupBackup) (groups []raft.GroupID) {
 	for _, b := range backups {
 		groups = append(groups, b.Group)
 	}
@@ -120,7 +120,7 @@ func groupsOf(backups []raft.GroupBackup) (groups []raft.GroupID) {
 }
 
 // describeSet names the groups of a set, and what its manifest says of them.
-func describeSet(backups []raft.GroupBackup) string {
+func describeSet(backups []recovery.GroupBackup) string {
 	text, bytes := describeGroups(groupsOf(backups)), uint64(0)
 	for _, b := range backups {
 		bytes += uint64(b.Info.StateBytes)
@@ -140,8 +140,8 @@ func hasManifest(dir string) bool {
 }
 
 // readSet returns the backups of a set that -only and -except select.
-func (t *tool) readSet(dir string) ([]raft.GroupBackup, error) {
-	backups, err := raft.ReadBackupSet(dir)
+func (t *tool) readSet(dir string) ([]recovery.GroupBackup, error) {
+	backups, err := recovery.ReadSet(dir)
 	if err == nil {
 		err = t.only.checkWithin(groupsOf(backups), "in "+dir)
 	}
@@ -154,14 +154,14 @@ func (t *tool) readSet(dir string) ([]raft.GroupBackup, error) {
 	if !hasManifest(dir) {
 		t.warnf("%s has no manifest, so nothing shows whether a group is missing.", dir)
 	}
-	if backups = slices.DeleteFunc(backups, func(b raft.GroupBackup) bool { return !t.selects(b.Group) }); len(backups) == 0 {
+	if backups = slices.DeleteFunc(backups, func(b recovery.GroupBackup) bool { return !t.selects(b.Group) }); len(backups) == 0 {
 		return nil, errNoGroupLeft
 	}
 	return backups, nil
 }
 
 // checkBackups reads each backup, and fills in its Info. It prints those that fail, and then returns an error.
-func (t *tool) checkBackups(ctx context.Context, backups []raft.GroupBackup, check func(raft.GroupBackup) (raft.BackupInfo, error)) error {
+func (t *tool) checkBackups(ctx context.Context, backups []recovery.GroupBackup, check func(recovery.GroupBackup) (recovery.BackupInfo, error)) error {
 	failures := make([]error, len(backups))
 	err := recovery.Each(ctx, len(backups), 4, t.progress("backups checked"), func(_ context.Context, i int) error {
 		backups[i].Info, failures[i] = check(backups[i])
@@ -210,17 +210,17 @@ func (t *tool) inspectSet(ctx context.Context, lists bool) error {
 
 // inspectFolder checks each file of a directory as a backup. It returns isEmpty if there is none.
 func (t *tool) inspectFolder(ctx context.Context, isEmpty error) error {
-	var files []raft.GroupBackup
+	var files []recovery.GroupBackup
 	entries, _ := os.ReadDir(t.args[0]) // readSet has listed it
 	for _, entry := range entries {
 		if !entry.IsDir() && entry.Name()[0] != '.' {
-			files = append(files, raft.GroupBackup{File: filepath.Join(t.args[0], entry.Name())})
+			files = append(files, recovery.GroupBackup{File: filepath.Join(t.args[0], entry.Name())})
 		}
 	}
 	if len(files) == 0 {
 		return isEmpty
 	}
-	err := t.checkBackups(ctx, files, func(b raft.GroupBackup) (raft.BackupInfo, error) {
+	err := t.checkBackups(ctx, files, func(b recovery.GroupBackup) (recovery.BackupInfo, error) {
 		info, err := t.describeFile(b.File)
 		if err != nil {
 			err = fmt.Errorf("%s: %w", b.File, err)

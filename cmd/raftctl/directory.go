@@ -38,7 +38,7 @@ func (t *tool) inspect(ctx context.Context) error {
 	case isBackupArgument(t.args[0]), isSetArgument(t.args[0]):
 		return t.inspectBackup(ctx)
 	}
-	s, err := raft.InspectSurvivor(t.args[0])
+	s, err := recovery.InspectDataDir(t.args[0])
 	if err != nil {
 		return t.reportDamage(err)
 	}
@@ -63,7 +63,7 @@ func (t *tool) verifyOne(ctx context.Context) error {
 	case recovery.IsHostDir(name):
 		return t.verifyHost(ctx)
 	}
-	s, err := raft.VerifyDataDir(t.args[0])
+	s, err := recovery.VerifyDir(t.args[0])
 	if err != nil {
 		return t.reportDamage(err)
 	}
@@ -75,21 +75,28 @@ func (t *tool) verifyOne(ctx context.Context) error {
 
 // survivorView is a directory as -o json prints it.
 type survivorView struct {
-	raft.Survivor
+	recovery.Survivor
 	Cluster       string `json:"cluster"`
 	LacksSnapshot bool   `json:"lacks_snapshot,omitempty"`
 }
 
-func viewSurvivor(s raft.Survivor) *survivorView {
+func viewSurvivor(s recovery.Survivor) *survivorView {
 	return &survivorView{s, fmt.Sprintf("%x", s.Fingerprint), recovery.LacksSnapshot(s)}
 }
 
-func (t *tool) printSurvivor(s raft.Survivor, more ...row) error {
+func membersOf(s recovery.Survivor) (members []raft.Member) {
+	for _, m := range s.Members {
+		members = append(members, raft.Member(m))
+	}
+	return members
+}
+
+func (t *tool) printSurvivor(s recovery.Survivor, more ...row) error {
 	value := viewSurvivor(s)
 	rows := append([]row{
 		{"Node", s.ID}, {"Cluster", value.Cluster}, {"Term", s.Term}, {"Last term", s.LastTerm}, {"Last index", s.LastIndex},
 		{"Commit index", s.CommitIndex}, {"First index", s.FirstIndex}, {"Snapshot index", s.SnapshotIndex},
-	}, memberRows(s.Members)...)
+	}, memberRows(membersOf(s))...)
 	if s.Witness {
 		rows = append(rows, row{"Witness", "it has no state, and cannot be recovered"})
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // readHost describes the directory of a stopped host.
-func (t *tool) readHost(ctx context.Context, dir string, more ...recovery.Inspection) (raft.HostSurvivor, error) {
+func (t *tool) readHost(ctx context.Context, dir string, more ...recovery.Inspection) (recovery.HostSurvivor, error) {
 	s, err := recovery.InspectHost(ctx, dir, t.progress("groups read"), more...)
 	if errors.Is(err, raft.ErrCorrupt) {
 		err = fmt.Errorf(`%w. With Config.Repair the host starts, and other members repair it. If no other has a group, `+
@@ -42,7 +42,7 @@ func (t *tool) inspectHosts(ctx context.Context) (damage error) {
 	return damage
 }
 
-func noteOn(r raft.ReplicaSurvivor) string {
+func noteOn(r recovery.ReplicaSurvivor) string {
 	switch found := recovery.FindingsOf(r.Survivor); {
 	case r.Problem != "":
 		return r.Problem
@@ -55,7 +55,7 @@ func noteOn(r raft.ReplicaSurvivor) string {
 	}
 }
 
-func damagedReplicas(s raft.HostSurvivor) error {
+func damagedReplicas(s recovery.HostSurvivor) error {
 	var groups []raft.GroupID
 	for _, r := range s.Replicas {
 		if r.Damaged {

@@ -25,7 +25,7 @@ func (t *tool) recover(ctx context.Context) error {
 	}
 	dir, id := t.args[0], raft.NodeID(t.args[1])
 	t.warnOfAddress(t.address)
-	s, err := raft.InspectSurvivor(dir)
+	s, err := recovery.InspectDataDir(dir)
 	switch {
 	case err != nil:
 		return withSalvageHint(err)
@@ -41,7 +41,7 @@ func (t *tool) recover(ctx context.Context) error {
 			"Bring the snapshots back first, or recover another survivor. "+
 			"If the state machine keeps its own state (DurableStateMachine), pass -force", dir, s.FirstIndex)
 	}
-	if witness := health.Witness(raft.Status{Members: s.Members}); witness != "" {
+	if witness := health.Witness(raft.Status{Members: membersOf(s)}); witness != "" {
 		t.warnf("the witness %s may have entries that this log lacks. If it and the remaining data members are a majority, they need no recovery.", witness)
 	}
 	if !t.yes {
@@ -60,7 +60,7 @@ func (t *tool) recover(ctx context.Context) error {
 	return t.printf(before, "%s is the only member, with the entries up to %d. Start it as before. %s", id, before.LastIndex, next)
 }
 
-func (t *tool) confirmRecovery(s raft.Survivor) error {
+func (t *tool) confirmRecovery(s recovery.Survivor) error {
 	fmt.Fprintf(t.stderr, "This is %s, in %s.\n\nAll other members are removed for good. "+
 		"Acknowledged commands that are not in this log are lost.\nType yes to recover: ", printable(s.String()), printable(t.args[0]))
 	return t.readConfirmation()

@@ -31,17 +31,17 @@ func (t *tool) recoverHosts(ctx context.Context) error {
 	if len(dirs) == 0 && t.yes && !t.dryRun {
 		return failf(exitUsage, "files only describe hosts, so there is nothing to recover: name the directory of this machine's host too")
 	}
-	plan, err := raft.PlanRecovery(survivors...)
+	plan, err := recovery.Plan(survivors)
 	if err != nil {
 		return err
 	}
 	if t.dryRun || len(dirs) == 0 {
 		return t.print(plan, describeRecovery(plan)...)
 	}
-	if !slices.ContainsFunc(plan.Groups, func(g raft.GroupRecovery) bool { return g.Survivor != "" || len(g.Discards) > 0 }) {
+	if !slices.ContainsFunc(plan.Groups, func(g recovery.GroupRecovery) bool { return g.Survivor != "" || len(g.Discards) > 0 }) {
 		return errors.Join(t.print(plan, append(describeRecovery(plan), row{"There is nothing to recover."})...), unrecovered(plan))
 	}
-	if i := slices.IndexFunc(plan.Groups, func(g raft.GroupRecovery) bool { return g.LacksSnapshot }); i >= 0 && !t.force {
+	if i := slices.IndexFunc(plan.Groups, func(g recovery.GroupRecovery) bool { return g.LacksSnapshot }); i >= 0 && !t.force {
 		return fmt.Errorf("no snapshot on %s has the first entries of group %d, and nothing is changed. Bring the snapshots back first. "+
 			"If the state machines keep their own state (DurableStateMachine), pass -force", plan.Groups[i].Survivor, plan.Groups[i].Group)
 	}
@@ -76,8 +76,8 @@ func stepsAfterRecovery(lost []raft.NodeID) []row {
 
 // readSurvivors reads the arguments: directories, and files that describe hosts. The description in a file prevails, because
 // the other machines follow that one.
-func (t *tool) readSurvivors(ctx context.Context) (dirs []string, survivors []raft.HostSurvivor, err error) {
-	var local []raft.HostSurvivor
+func (t *tool) readSurvivors(ctx context.Context) (dirs []string, survivors []recovery.HostSurvivor, err error) {
+	var local []recovery.HostSurvivor
 	for _, name := range t.args {
 		info, err := os.Stat(name)
 		switch {
@@ -111,17 +111,17 @@ func (t *tool) readSurvivors(ctx context.Context) (dirs []string, survivors []ra
 	return dirs, survivors, nil
 }
 
-func isHost(id raft.NodeID) func(raft.HostSurvivor) bool {
-	return func(s raft.HostSurvivor) bool { return s.Host == id }
+func isHost(id raft.NodeID) func(recovery.HostSurvivor) bool {
+	return func(s recovery.HostSurvivor) bool { return s.Host == id }
 }
 
-func readDescriptions(name string) (survivors []raft.HostSurvivor, err error) {
+func readDescriptions(name string) (survivors []recovery.HostSurvivor, err error) {
 	data, err := textfile.Read(name, maxDescriptionBytes)
 	if err != nil {
 		return nil, err
 	}
 	for decoder := json.NewDecoder(bytes.NewReader(data)); ; {
-		var s raft.HostSurvivor
+		var s recovery.HostSurvivor
 		switch err := decoder.Decode(&s); {
 		case err == io.EOF && len(survivors) > 0:
 			return survivors, nil
@@ -134,7 +134,7 @@ func readDescriptions(name string) (survivors []raft.HostSurvivor, err error) {
 	}
 }
 
-func describeRecovery(plan raft.RecoveryPlan) (rows []row) {
+func describeRecovery(plan recovery.RecoveryPlan) (rows []row) {
 	var actions, warnings findings
 	for _, g := range plan.Groups {
 		switch {
@@ -166,7 +166,7 @@ func describeRecovery(plan raft.RecoveryPlan) (rows []row) {
 }
 
 // unrecovered returns an error if the plan leaves groups without a majority.
-func unrecovered(plan raft.RecoveryPlan) error {
+func unrecovered(plan recovery.RecoveryPlan) error {
 	var groups []raft.GroupID
 	for _, g := range plan.Groups {
 		if !g.HasMajority && g.Survivor == "" {

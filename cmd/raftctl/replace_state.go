@@ -60,7 +60,7 @@ func (t *tool) replaceState(ctx context.Context) error {
 }
 
 // checkIfRegular checks and describes a backup that can be read twice. Others are checked by the leader alone.
-func (t *tool) checkIfRegular(input io.Reader) (found raft.BackupInfo, err error) {
+func (t *tool) checkIfRegular(input io.Reader) (found recovery.BackupInfo, err error) {
 	file, isFile := input.(*os.File)
 	if !isFile {
 		return found, nil
@@ -69,7 +69,7 @@ func (t *tool) checkIfRegular(input io.Reader) (found raft.BackupInfo, err error
 	if err != nil || !info.Mode().IsRegular() {
 		return found, err
 	}
-	found, err = raft.DescribeBackup(backup.Entire{Reader: io.NewSectionReader(file, 0, info.Size())})
+	found, err = recovery.CheckBackup(backup.Entire{Reader: io.NewSectionReader(file, 0, info.Size())})
 	if group := raft.GroupID(t.group); err == nil && t.given["group"] && !t.force {
 		if err = recovery.Mismatch(found, &group, ""); err != nil {
 			err = fmt.Errorf("%w: accept that with -force", err)
@@ -78,7 +78,7 @@ func (t *tool) checkIfRegular(input io.Reader) (found raft.BackupInfo, err error
 	return found, err
 }
 
-func (t *tool) confirmReplacement(info raft.BackupInfo) error {
+func (t *tool) confirmReplacement(info recovery.BackupInfo) error {
 	if info.Index != 0 {
 		fmt.Fprintln(t.stderr, printable(describeBackup(info)))
 	}

@@ -75,7 +75,7 @@ func (f fleet) hasWitness(group raft.GroupID) bool {
 }
 
 // foreignGroups returns those whose backups have another fingerprint than their members.
-func (f fleet) foreignGroups(backups []raft.GroupBackup) (groups []raft.GroupID) {
+func (f fleet) foreignGroups(backups []recovery.GroupBackup) (groups []raft.GroupID) {
 	for _, b := range backups {
 		if slices.ContainsFunc(f.replicas[b.Group], func(r replica) bool { return r.isMember() && differ(r.Fingerprint, b.Info.Fingerprint) }) {
 			groups = append(groups, b.Group)
@@ -84,7 +84,7 @@ func (f fleet) foreignGroups(backups []raft.GroupBackup) (groups []raft.GroupID)
 	return groups
 }
 
-func (t *tool) replaceStateOf(ctx context.Context, f fleet, b raft.GroupBackup) error {
+func (t *tool) replaceStateOf(ctx context.Context, f fleet, b recovery.GroupBackup) error {
 	file, err := recovery.OpenGroupBackup(b)
 	if err != nil {
 		return err

@@ -10,6 +10,7 @@ import (
 	"os"
 
 	"github.com/raft/raft"
+	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/recovery"
 	"github.com/raft/raft/internal/store/backup"
 )
@@ -25,13 +26,13 @@ func (t *tool) openInput(name string) (io.ReadCloser, error) {
 }
 
 // describeFile reads and checks a backup.
-func (t *tool) describeFile(name string) (raft.BackupInfo, error) {
+func (t *tool) describeFile(name string) (recovery.BackupInfo, error) {
 	file, err := t.openInput(name)
 	if err != nil {
-		return raft.BackupInfo{}, err
+		return recovery.BackupInfo{}, err
 	}
 	defer file.Close()
-	return raft.DescribeBackup(backup.Entire{Reader: file})
+	return recovery.CheckBackup(backup.Entire{Reader: file})
 }
 
 func (t *tool) inspectBackup(ctx context.Context) error {
@@ -55,7 +56,7 @@ func (t *tool) restoreSet(ctx context.Context) error {
 	}
 	dir, member := t.args[1], t.member(t.args[2], t.args[3])
 	t.warnOfAddress(member.Address)
-	r := recovery.HostRestore{Member: member, Backups: backups, Draw: rand.Uint64, Progress: t.progress("groups restored")}
+	r := recovery.HostRestore{Member: proto.Member(member), Backups: backups, Draw: rand.Uint64, Progress: t.progress("groups restored")}
 	if err := r.Into(ctx, dir); err != nil {
 		return err
 	}

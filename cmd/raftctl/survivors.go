@@ -31,7 +31,7 @@ func (t *tool) compareSurvivors() error {
 	var unread, damaged error
 	rows := []row{{"DIRECTORY", "NODE", "CLUSTER", "LAST TERM", "LAST INDEX", "COMMIT INDEX"}}
 	for _, dir := range t.args {
-		s, err := raft.InspectSurvivor(dir)
+		s, err := recovery.InspectDataDir(dir)
 		if err == nil {
 			c := candidate{Dir: dir, survivorView: viewSurvivor(s)}
 			all, rows = append(all, c), append(rows, row{dir, markWitness(s.ID, s.Witness), c.Cluster[:8], s.LastTerm, s.LastIndex, s.CommitIndex})

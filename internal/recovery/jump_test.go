@@ -112,7 +112,7 @@ func TestCrashInJump(t *testing.T) {
 			}))
 			old = old.CrashClone(vfs.CrashKeep, 0)
 			recoverOn := func(disk *vfs.Memory) {
-				_, err := recovery.RecoverDir(disk, survivorDir, raft.Member{ID: "b"}, oddNumber)
+				_, err := recovery.RecoverDir(disk, survivorDir, proto.Member{ID: "b"}, oddNumber)
 				require.NoError(t, err)
 			}
 			recoverOn(old)
@@ -171,7 +171,7 @@ func TestJumpOnAFullVolume(t *testing.T) {
 		}
 	}))
 	disk = disk.CrashClone(vfs.CrashKeep, 0)
-	_, err := recovery.RecoverDir(disk, survivorDir, raft.Member{ID: "b"}, oddNumber)
+	_, err := recovery.RecoverDir(disk, survivorDir, proto.Member{ID: "b"}, oddNumber)
 	require.NoError(t, err)
 	requireWhole := func(t *testing.T, node *raft.Node, l *ledger) {
 		require.Greater(t, node.Status().LastIndex, proto.GapIndexes)
@@ -204,12 +204,12 @@ func TestJumpOnAFullVolume(t *testing.T) {
 func TestHistoriesEndBeforeTheIndexesDo(t *testing.T) {
 	disk := vfs.NewMemory()
 	restore := func(last raft.Index) error {
-		return recovery.RestoreDir(disk, backupAt(t, last), survivorDir, raft.Member{ID: "b", Address: "b:1"}, oddNumber)
+		return recovery.RestoreDir(disk, backupAt(t, last), survivorDir, proto.Member{ID: "b", Address: "b:1"}, oddNumber)
 	}
 	require.ErrorIs(t, restore(proto.MaxRestoredIndex+1), raft.ErrInvalidChange)
 	require.NoError(t, restore(proto.MaxRestoredIndex))
 	files := disk.Files()
-	_, err := recovery.RecoverDir(disk, survivorDir, raft.Member{ID: "b"}, oddNumber)
+	_, err := recovery.RecoverDir(disk, survivorDir, proto.Member{ID: "b"}, oddNumber)
 	require.ErrorIs(t, err, raft.ErrInvalidChange)
 	require.Equal(t, files, disk.Files())
 }

@@ -123,7 +123,7 @@ func hasLeftovers(disk *vfs.Memory) bool {
 }
 
 // requireRecovered starts a recovered node. It must lead at once, with all that it had.
-func requireRecovered(t *testing.T, disk *vfs.Memory, s survivorDisk, before raft.Survivor, want raft.Member) {
+func requireRecovered(t *testing.T, disk *vfs.Memory, s survivorDisk, before recovery.Survivor, want proto.Member) {
 	after, err := recovery.InspectDir(disk, survivorDir)
 	require.NoError(t, err)
 	require.NotEqual(t, before.Fingerprint, after.Fingerprint)
@@ -133,7 +133,7 @@ func requireRecovered(t *testing.T, disk *vfs.Memory, s survivorDisk, before raf
 	require.Equal(t, after.LastIndex, after.CommitIndex)
 	require.Equal(t, after.LastIndex, after.ConfigurationIndex)
 	require.Equal(t, before.SnapshotIndex, after.SnapshotIndex)
-	require.Equal(t, []raft.Member{want}, after.Members)
+	require.Equal(t, []proto.Member{want}, after.Members)
 
 	state, err := openSurvivor(t, disk.CrashClone(vfs.CrashKill, 0)).Load()
 	require.NoError(t, err)
@@ -160,7 +160,7 @@ func requireRecovered(t *testing.T, disk *vfs.Memory, s survivorDisk, before raf
 func TestCrashInRecovery(t *testing.T) {
 	t.Parallel()
 	seeds := testenv.Size[uint64](1, 5)
-	member := raft.Member{ID: "b"}
+	member := proto.Member{ID: "b"}
 	for _, s := range survivors {
 		old := s.write(t)
 		before, err := recovery.InspectDir(old, survivorDir)
@@ -206,7 +206,7 @@ func TestCrashInRecovery(t *testing.T) {
 }
 
 // refusedMembers are the members that RecoverCluster refuses for the directory of b.
-var refusedMembers = map[string]raft.Member{
+var refusedMembers = map[string]proto.Member{
 	"no id":            {},
 	"another id":       {ID: "a"},
 	"a learner":        {ID: "b", Role: raft.Learner},
@@ -232,7 +232,7 @@ func TestRecoveryIsRefused(t *testing.T) {
 		disk := survivors["log"].write(t)
 		openSurvivor(t, disk)
 		files := disk.Files()
-		_, err := recovery.RecoverDir(disk, survivorDir, raft.Member{ID: "b"}, oddNumber)
+		_, err := recovery.RecoverDir(disk, survivorDir, proto.Member{ID: "b"}, oddNumber)
 		require.ErrorIs(t, err, raft.ErrDataDirInUse)
 		_, err = recovery.InspectDir(disk, survivorDir)
 		require.ErrorIs(t, err, raft.ErrDataDirInUse)
@@ -243,7 +243,7 @@ func TestRecoveryIsRefused(t *testing.T) {
 		for _, dir := range []string{"nowhere", "empty"} {
 			disk := vfs.NewMemory()
 			require.NoError(t, disk.MkdirAll("empty"))
-			_, err := recovery.RecoverDir(disk, dir, raft.Member{ID: "b"}, oddNumber)
+			_, err := recovery.RecoverDir(disk, dir, proto.Member{ID: "b"}, oddNumber)
 			require.ErrorIs(t, err, raft.ErrNoData)
 			require.Empty(t, disk.Files())
 		}
@@ -262,7 +262,7 @@ func TestRecoveryRefusesDamage(t *testing.T) {
 			disk := whole.CrashClone(vfs.CrashKill, 0)
 			require.NoError(t, disk.Corrupt(name, int64(offset), 0x40))
 			files := disk.Files()
-			_, err := recovery.RecoverDir(disk, survivorDir, raft.Member{ID: "b"}, oddNumber)
+			_, err := recovery.RecoverDir(disk, survivorDir, proto.Member{ID: "b"}, oddNumber)
 			if err == nil {
 				require.Fail(t, "damage went unnoticed", "%s at %d", name, offset)
 			}

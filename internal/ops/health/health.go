@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/ops/hooks"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/finding"
 	"github.com/raft/raft/internal/proto/quorum"
@@ -210,7 +211,9 @@ func Leader(members []raft.MemberStatus) (leader raft.Status) {
 func HasStopped(s raft.Status) bool { return slices.Contains(s.Causes, raft.CauseStopped) }
 
 // Findings returns what a status shows about its node.
-func Findings(s raft.Status) finding.Record { return proto.Status(s).Findings(proto.ReadyOptions{}) }
+func Findings(s raft.Status) finding.Record {
+	return hooks.InternalStatus(s).Findings(proto.ReadyOptions{})
+}
 
 // GroupFindings returns what the overview of a host shows about a replica, as far as that bars a move.
 func GroupFindings(g raft.GroupStatus) (r finding.Record) {
@@ -228,7 +231,9 @@ func GroupFindings(g raft.GroupStatus) (r finding.Record) {
 func HasDiverged(s raft.Status) bool { return Findings(s).Has(finding.Diverged) }
 
 // Witness returns the member that a node knows to be a witness, or "".
-func Witness(s raft.Status) raft.NodeID { return proto.Configuration{Members: s.Members}.Witness() }
+func Witness(s raft.Status) raft.NodeID {
+	return proto.Configuration{Members: hooks.InternalStatus(s).Members}.Witness()
+}
 
 // IsWitness reports whether the status is that of a witness. A node that waits to be added does not show that.
 func IsWitness(s raft.Status) bool { return s.ID != "" && Witness(s) == s.ID }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/ops/hooks"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -38,8 +39,8 @@ func (t Transfer) Receiver() raft.NodeID {
 
 // TransfersOf returns the transfers of a node.
 func TransfersOf(s raft.Status) (all []Transfer) {
-	for _, t := range proto.Status(s).Transfers() {
-		all = append(all, Transfer{Host: s.ID, GroupTransfer: t})
+	for _, t := range hooks.InternalStatus(s).Transfers() {
+		all = append(all, Transfer{Host: s.ID, GroupTransfer: hooks.PublicTransfer(t).(raft.GroupTransfer)})
 	}
 	return all
 }

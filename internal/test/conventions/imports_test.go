@@ -18,6 +18,7 @@ var mayImport = map[string]string{
 	"memnet":    "proto transport faultnet",
 	"overview":  "host proto reach replica store scrub finding",
 	"host":      "reach replica pulse store proto budget meter vfs wal wire finding",
+	"hooks":     "proto",
 	"reach":     "proto",
 	"pulse":     "proto",
 	"stepped":   "replica procedure core store proto vfs wal driver",
@@ -52,10 +53,10 @@ var mayImport = map[string]string{
 
 	// These are built on the public package.
 	"admin":     "raft backup health hooks pagestyle recovery finding",
-	"raftctl":   "raft backup health placement recovery textfile finding",
+	"raftctl":   "raft backup health placement proto recovery textfile finding",
 	"placement": "raft finding health",
-	"health":    "raft proto quorum finding",
-	"rafttest":  "raft stepped proto sim vfs testenv",
+	"health":    "raft proto quorum finding hooks",
+	"rafttest":  "raft stepped hooks proto sim vfs testenv",
 	"mutants":   "testenv",
 	"fixture":   "raft core proto store wal vfs testenv",
 	"testhosts": "raft vfs",

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/recovery"
 	"github.com/raft/raft/internal/store/vfs"
 	"github.com/raft/raft/internal/test/fixture"
@@ -211,7 +212,11 @@ func TestBackupsWithoutOriginOrManifestAreRestoredTogether(t *testing.T) {
 }
 
 func restoreOn(ctx context.Context, disk *vfs.Memory, backups []raft.GroupBackup) error {
-	return recovery.HostRestore{Member: fixture.Member("a"), Backups: backups, Draw: rand.Uint64}.IntoDir(ctx, disk, "host")
+	r := recovery.HostRestore{Member: proto.Member(fixture.Member("a")), Draw: rand.Uint64}
+	for _, b := range backups {
+		r.Backups = append(r.Backups, recovery.GroupBackup{Group: b.Group, File: b.File, Info: recovery.BackupInfo(b.Info)})
+	}
+	return r.IntoDir(ctx, disk, "host")
 }
 
 // The application creates its groups at each start, and must not get an empty one in place of a backup.

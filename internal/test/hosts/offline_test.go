@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/recovery"
 	"github.com/raft/raft/internal/store/vfs"
 	"github.com/raft/raft/internal/test/fixture"
@@ -112,7 +113,7 @@ func TestRecoveryOfAGroupSurvivesACrashAtEveryOperation(t *testing.T) {
 	other, err := readContents(old, "host/groups/2")
 	require.NoError(t, err)
 	recoverOn := func(disk *vfs.Memory) error {
-		_, err := recovery.RecoverDir(disk, "host/groups/1", fixture.Member("a"), func() uint64 { return rand.Uint64() | 1 })
+		_, err := recovery.RecoverDir(disk, "host/groups/1", proto.Member(fixture.Member("a")), func() uint64 { return rand.Uint64() | 1 })
 		return err
 	}
 	whole := old.CrashClone(vfs.CrashKill, 0)

@@ -52,7 +52,11 @@ func (f *fleet) describe(ids ...raft.NodeID) (survivors []raft.HostSurvivor) {
 }
 
 func (f *fleet) recoverHost(id raft.NodeID, survivors []raft.HostSurvivor) error {
-	return recovery.HostRecovery{Survivors: survivors, Draw: rand.Uint64}.InDir(f.t.Context(), f.machines[id].disk, "host")
+	r := recovery.HostRecovery{Draw: rand.Uint64}
+	data, err := json.Marshal(survivors)
+	require.NoError(f.t, err)
+	require.NoError(f.t, json.Unmarshal(data, &r.Survivors))
+	return r.InDir(f.t.Context(), f.machines[id].disk, "host")
 }
 
 func (f *fleet) requireRecovered() {
