@@ -25,260 +25,190 @@ import (
 	"github.com/raft/raft/internal/transport"
 )
 
-// Config holds the settings of a node. Begin with [NewConfig]. Zero fields mean defaults. NewNode copies the
-// Config, checks it and reports every problem at once.
+// Config holds the settings of a node. Begin with [NewConfig]. Zero fields mean defaults.
 type Config struct {
-	// ID names this node. A member is an ID together with an incarnation, the random number that identifies its
-	// data directory or Storage. A member that loses its data does not count under its ID until it has been
-	// removed and added again.
+	// ID names this node.
 	ID NodeID
 
-	// Address is where this node listens, in the form in which its peers reach it. If Peers lists this node, the
-	// two addresses must be equal.
+	// Address is where this node listens, as its peers reach it. If Peers lists this node, the two must be equal.
 	Address string
 
-	// Peers are the initial members of the cluster, with their addresses. Without Join they must include this
-	// node. All initial members need the same Peers.
-	//
-	// An empty node that is among its Peers bootstraps a cluster with them, once all of them run and none knows a
-	// cluster. Until then Status.Reason says for whom it waits. If one cannot come, see [Node.Found]. After the
-	// first start any majority is enough. A node that has met a cluster with members outside its Peers never
-	// bootstraps one.
-	//
-	// Peers determines the members only while the storage is empty. Its addresses are tried on every start, after
-	// the addresses in the log.
+	// Peers are the initial members with their addresses, the same on all of them. Without Join they must include this
+	// node. Empty nodes bootstrap the cluster once all of Peers run and none knows a cluster. If one cannot come, see
+	// [Node.Found]. After that any majority is enough, and Peers only supplies further addresses to try.
 	Peers map[NodeID]string
 
-	// Join lets a node join an existing cluster. With Peers, the node asks them to admit it as a voter, see Admit.
-	// So it also rejoins by itself after it has lost its data. A member that was demoted stays a learner. Without
-	// Peers, it waits until a leader adds it, or until a call of [Node.Found] lists it.
-	//
-	// Run returns ErrRemoved once a leader reports that the node was removed. If the node is started again with
-	// Join, it waits or asks to be added again. Without Join, Run returns ErrRemoved on every later start, and
-	// [ErrOtherDisk] on a member that has lost its data.
+	// Join lets the node join an existing cluster. With Peers, it asks them to admit it as a voter, see Admit, and so
+	// rejoins after it has lost its data. A demoted member stays a learner. Without Peers, it waits to be added, or for
+	// [Node.Found]. Without Join, a removed member always fails with [ErrRemoved], and one that lost its data with
+	// [ErrOtherDisk].
 	Join bool
 
-	// Witness makes the node a voter that keeps the log and no state, so that two data members survive the loss of
-	// one machine. It needs Join, and nil as its state machine. List it in Peers, or add it like any member. A cluster
-	// has at most one witness. Reads, commands and Backup on it fail with [ErrWitness].
-	//
-	// The setting belongs to the incarnation: Run fails with [ErrConfig] on a storage that was begun with the other value.
+	// Witness makes the node a voter that keeps the log and no state, so that two data members survive the loss of one
+	// machine. It needs Join, and nil as its state machine. A cluster has at most one witness. The setting cannot
+	// change on the same storage: the start fails with [ErrConfig].
 	Witness bool
 
-	// WitnessBytes bounds the entries that a witness keeps while a data voter lacks them. Each write counts as the size of
-	// its entries plus 96 bytes. Once the witness is full, commands fail with [ErrDiskFull], unless the data voter lacks
-	// less than MaxUnappliedBytes. A witness is also full once it has used half of its disk space. Default 1 GiB.
+	// WitnessBytes bounds the entries that a witness keeps while a data voter lacks them. At this bound, or at half of
+	// the witness's disk space, commands fail with [ErrDiskFull], unless the data voter lacks less than
+	// MaxUnappliedBytes. Each write counts 96 bytes extra. Default 1 GiB.
 	WitnessBytes int
 
-	// Admit is called on the leader when a node asks to join, or to rejoin with a new incarnation. If Admit
-	// returns nil, the leader adds the node as [Node.EnsureMember] does. Once that decision is in the log, later
-	// leaders do not call Admit for it again. If Admit returns an error, the node is refused with that reason and
-	// keeps asking.
-	//
-	// Set Admit on every member, because any of them may lead. It may be called from several goroutines at once.
-	// If Admit is nil, the leader admits an id that the cluster still lists, with the role that it has there, and no
-	// stranger or removed id. A member that has never run needs no Admit.
+	// Admit is called on the leader, possibly concurrently, when a node asks to join or to rejoin with a new
+	// incarnation. If it returns nil, the node is added as by [Node.EnsureMember]. A refused node keeps asking. Set
+	// Admit on every member. If it is nil, the leader admits only IDs that the cluster still lists, in their listed
+	// roles.
 	Admit func(ctx context.Context, request JoinRequest) error
 
-	// RemoveDeadAfter makes a leader remove members that have not answered it for this long, and for at least an
-	// election timeout. 0 means never. The leader's setting applies, and silence counts from that leader's
-	// election at the earliest.
-	//
-	// The number of voters never falls. A dead voter is removed only together with the promotion of a member that
-	// is meant to vote and has caught up. While a voter is silent, such a promotion waits until the voter answers
-	// or RemoveDeadAfter has passed. A learner that was added before it ran is not removed until it has answered
-	// once.
+	// RemoveDeadAfter makes a leader remove members that have not answered it for this long, and at least an election
+	// timeout. 0 means never, and you call [Node.ReplaceMember] or [Node.RemoveMember] yourself. The number of voters
+	// never falls: a dead voter is removed only together with the promotion of another member. While a voter is silent,
+	// promotions wait for up to this time. A learner that has never answered stays.
 	RemoveDeadAfter time.Duration
 
-	// Priority and Metadata are this node's values for the fields of [Member]. If they are set and the log has
-	// other values, the node asks the leader to record them. It does so at each start, and when it joins.
+	// Priority and Metadata are this node's values for the fields of [Member]. If they are set, the node has the leader
+	// record them at each start.
 	Priority uint8
 	Metadata []byte
 
-	// Cluster is the name of the cluster. It is part of the cluster's fingerprint, so that nodes of two clusters
-	// never mistake each other for peers. Cluster may change between two starts of a node if Address stays the
-	// same. A node that changes both is treated as a copy of the member, and leaves its cluster.
+	// Cluster names the cluster, so that nodes of two clusters never mistake each other for peers. It may change
+	// between two starts if Address stays the same. A node that changes both counts as a copy of the member, and leaves
+	// its cluster.
 	Cluster string
 
-	// DataDir is the directory that keeps term, vote, log and snapshots. It is created if needed,
-	// and locked while the node runs. A new Node with the same DataDir continues where the last one
-	// stopped. Default "<ID>.raft" in the working directory, with @ in place of each colon.
+	// DataDir is the directory that keeps term, vote, log and snapshots. It is created if needed, and locked while the
+	// node runs. Default "<ID>.raft" in the working directory, with @ in place of each colon.
 	DataDir string
 
-	// RequireExisting makes Run refuse to start with an empty storage. It keeps a node that lost its data, or was
-	// given the wrong volume, from starting as a new node. Leave it unset for the first start of each node.
+	// RequireExisting makes a start with an empty storage fail with [ErrNoData], as after mounting the wrong volume.
+	// Leave it unset for the first start.
 	RequireExisting bool
 
-	// Repair lets a node recover from damage to its log or its newest snapshot, without a restart. The node sets
-	// its data aside and rejoins with a new incarnation. With a Storage, damage is not repaired. With Join and
-	// without Peers, Repair also has a wiped member ask the leader that contacts it to let it in again.
-	//
-	// The node first asks the leader. The leader consents if Admit agrees, if a majority works without the node,
-	// and if the leader's own files and state are intact. Only then does the node move its files to
-	// DataDir/damaged. A voter is a learner from the leader's consent until it has caught up. Without that
-	// consent, the node behaves as if Repair were not set.
+	// Repair lets a node recover from damage to its log or newest snapshot in DataDir. It moves its files to
+	// DataDir/damaged, and rejoins with a new incarnation, as a learner until it has caught up. That needs the leader's
+	// consent: Admit must agree, a majority must work without the node, and the leader's own data must be intact. With
+	// Join and without Peers, Repair also lets a wiped member rejoin.
 	Repair bool
 
-	// ScrubInterval is the pause before each scrub: a background pass that reads and checks the log and the
-	// snapshots, see Status.Scrub. It is 1 minute by default (120 election timeouts). A negative value turns
-	// scrubbing off.
+	// ScrubInterval is the pause before each scrub, a background check of the log and the snapshots. Default 1 minute
+	// (120 election timeouts). A negative value turns scrubbing off.
 	ScrubInterval time.Duration
 
 	// ScrubRate is how many bytes a scrub reads per second. Default 4 MiB.
 	ScrubRate int
 
-	// CompareInterval is the pause between two comparisons of the members' states, if the state machine has
-	// checksums: see [ChecksumStateMachine]. It is 1 minute by default (120 election timeouts). The leader's
-	// setting applies. With a negative value this node takes no part in comparisons.
+	// CompareInterval is the pause between two comparisons of states, see [ChecksumStateMachine]. The leader's setting
+	// applies. Default 1 minute (120 election timeouts). With a negative value this node takes no part.
 	CompareInterval time.Duration
 
-	// ApplicationVersion names the version of the state machine. Change it when a release computes different
-	// checksums. Status shows it. At most 256 bytes.
-	//
-	// A member's state is compared only with those of members of the same version. [Node.Restore] needs the same
-	// version on all members, and fails with [ErrUnsupported] otherwise.
-	//
-	// A node whose state was found to differ serves again when it starts with a new version. It sends no snapshot
-	// until its state agrees with that of a majority.
+	// ApplicationVersion names the version of the state machine, in at most 256 bytes. Change it when a release
+	// computes different checksums, because only states of the same version are compared. A diverged node serves again
+	// when it starts with a new version, but sends no snapshot until it agrees with a majority.
 	ApplicationVersion string
 
-	// StopOnDivergence makes the node stop with [ErrDiverged] if its state differs from that of a majority of the
-	// voters. The node first records the divergence on disk, so it does not start again with this setting and the
-	// same ApplicationVersion. Without the setting a diverged node keeps running, but is not ready, hands
+	// StopOnDivergence makes the node stop with [ErrDiverged] if its state differs from the majority's, and refuse to
+	// start again with the same ApplicationVersion. Otherwise a diverged node keeps running, but is not ready, hands
 	// leadership over and sends no snapshot.
 	StopOnDivergence bool
 
-	// SegmentBytes is the largest size of the files in DataDir that hold the log. Default 32 MiB, at least 64 KiB,
-	// at most 1 GiB. Each file is twice as large as the one before, up to this size. Files are smaller on a small
-	// or nearly full volume.
-	//
-	// Disk space is reserved and freed in whole files, and one spare file is always ready. A running node also
-	// keeps up to two obsolete files for reuse, because syncs are faster on blocks that were written before.
+	// SegmentBytes is the largest size of a log file. Disk space is reserved and freed in whole files, and a node keeps
+	// up to three spare ones. Default 32 MiB, at least 64 KiB, at most 1 GiB.
 	SegmentBytes int
 
-	// Storage keeps term, vote and log instead of DataDir: NewMemoryStorage() in tests, or your
-	// own implementation. The node does not close it.
+	// Storage replaces DataDir, for example with a [MemoryStorage] in tests. The node does not close it.
 	Storage Storage
 
-	// HeartbeatInterval is the time between two heartbeats of a leader. Default 100 ms, or a fifth of
-	// ElectionTimeout if that is less.
+	// HeartbeatInterval is the time between a leader's heartbeats. Default 100 ms, or a fifth of ElectionTimeout if
+	// that is less.
 	HeartbeatInterval time.Duration
 
-	// ElectionTimeout is how long a node waits without hearing from a leader before it campaigns. It must be at
-	// least 3 heartbeat intervals. Default 500 ms, or 3 heartbeat intervals if that is more.
-	//
-	// Each wait is drawn at random from [ElectionTimeout, 2*ElectionTimeout). With up to three voters, short waits
-	// are likelier than long ones. A leader that has not heard from a majority for an ElectionTimeout steps down.
+	// ElectionTimeout is how long a node waits for a leader before it campaigns, at least; it waits less than twice as
+	// long. A leader that hears from no majority for this time steps down. At least 3 heartbeat intervals. Default 500
+	// ms, or that minimum if it is more.
 	ElectionTimeout time.Duration
 
-	// ApplyErrors lists the sentinel errors that the state machine returns, as they are or wrapped. errors.Is
-	// finds a listed error in an [*ApplyError] even if the command was forwarded, proposed in a session, or
-	// repeated. In these cases an error that is not listed keeps only its text.
-	//
-	// Errors are identified by their text, so no two may have the same text, and all members need the same list.
-	// At most 1,024 errors, with texts of at most 1 KiB.
+	// ApplyErrors lists the sentinel errors of the state machine, so that errors.Is finds them in an [*ApplyError]. Any
+	// other error keeps only its text after [Node.Execute], a session or forwarding. The texts must differ, and all
+	// members need the same list. At most 1,024 errors, with texts of at most 1 KiB.
 	ApplyErrors []error
 
-	// ForwardProposals makes [Node.Propose] forward the command to the leader, once, if this member does not lead.
-	// [Node.Execute] and sessions work on any member without it. For other calls see ForwardAll.
+	// ForwardProposals makes [Node.Propose] forward its command to the leader, once. [Node.Execute] and sessions do not
+	// need it.
 	ForwardProposals bool
 
-	// ForwardAll makes the calls that need the leader work on any member: those that ForwardProposals covers,
-	// ProposeAsync, TransferLeadership and all membership changes. [Node.Restore] is not forwarded. A member whose
-	// release does not know such forwarded calls refuses them with [ErrUnsupported].
+	// ForwardAll makes Propose, ProposeAsync, TransferLeadership and all membership changes work on any member.
+	// [Node.Restore] is not forwarded.
 	ForwardAll bool
 
-	// LeaseReads lets a leader answer reads without sending a message, while it holds a lease. The lease comes
-	// from a heartbeat that a majority has answered. These members refuse to vote for another node for an
-	// ElectionTimeout, and the leader relies on that time, shortened by MaxClockDrift. Members with a shorter
-	// ElectionTimeout than the leader's do not count towards the lease. If the lease is in doubt, for example
-	// after a pause, a read proceeds as without LeaseReads.
-	//
-	// Lease reads are linearizable only while all clocks stay within MaxClockDrift, and if no member is restarted
-	// with a shorter ElectionTimeout than before. Suspending a machine breaks the first condition, because Go's
-	// clock may stand still meanwhile. So the default is false, and reads then depend on no clock.
-	//
-	// Failover is slower with LeaseReads. The leader is replaced only after an ElectionTimeout, even if its
-	// followers see its process end.
+	// LeaseReads lets a leader answer reads without a message, for a while after a majority has answered a heartbeat.
+	// Such reads are linearizable only if all clocks stay within MaxClockDrift, no machine is suspended, and no member
+	// restarts with a shorter ElectionTimeout. Failover then always takes an ElectionTimeout. Without LeaseReads, reads
+	// depend on no clock.
 	LeaseReads bool
 
-	// MaxClockDrift bounds how much faster the clock of one member runs than that of another, as a
-	// fraction. Only LeaseReads relies on it. Default 0.1, less than 1.
+	// MaxClockDrift bounds how much faster one member's clock runs than another's, as a fraction, for LeaseReads.
+	// Default 0.1, less than 1.
 	MaxClockDrift float64
 
-	// DiskStallLimit is how long a leader's write to disk may take before the leader gives up leadership. It is
-	// 2.5 s by default (5 election timeouts), and at least one ElectionTimeout.
+	// DiskStallLimit is how long a write to disk may take before a leader gives up leadership. Default 2.5 s (5
+	// election timeouts), at least ElectionTimeout.
 	DiskStallLimit time.Duration
 
-	// MaxCommandBytes is the size of the largest command that Propose accepts. Default 1 MiB, at
-	// most 32 MiB.
+	// MaxCommandBytes is the size of the largest command. Default 1 MiB, at most 32 MiB.
 	MaxCommandBytes int
 
-	// MaxBatchBytes bounds the entries in one AppendEntries. One entry is always sent, however
-	// large. Default 256 KiB, at most 16 MiB.
+	// MaxBatchBytes bounds the entries in one message, which always takes one entry. Default 256 KiB, at most 16 MiB.
 	MaxBatchBytes int
 
-	// MaxInflightBytes bounds the entries in flight to one peer. At least one batch is always sent. Default
-	// 16 MiB.
+	// MaxInflightBytes bounds the entries in flight to one peer, which always gets one batch. Default 16 MiB.
 	MaxInflightBytes int
 
-	// MaxInflightMessages bounds the AppendEntries in flight to one peer. Default 64, at most 65,536.
+	// MaxInflightMessages bounds the batches in flight to one peer. Default 64, at most 65,536.
 	MaxInflightMessages int
 
-	// MaxPendingBytes bounds the queue of proposals that are not in the log yet. Each proposal counts as its size
-	// plus 64 bytes. While the queue is full, Propose waits and ProposeAsync reports ErrOverloaded. Default
-	// 64 MiB.
+	// MaxPendingBytes bounds the queue of commands that are not in the log yet. Each counts 64 bytes extra. At the
+	// bound callers wait, and ProposeAsync reports [ErrOverloaded]. Default 64 MiB, at least the largest command.
 	MaxPendingBytes int
 
-	// MaxUnappliedBytes bounds the entries in a leader's log that are not applied yet, or not yet on the leader's
-	// own disk. They are counted as for MaxPendingBytes. At the bound, proposals wait in their queue. So a slow
-	// state machine, a slow disk or a lost majority slows down the callers. Default 64 MiB.
+	// MaxUnappliedBytes bounds the entries that a leader has not yet applied or saved, counted as for MaxPendingBytes.
+	// At the bound, commands wait in their queue. Default 64 MiB.
 	MaxUnappliedBytes int
 
-	// LogCacheBytes bounds the newest entries of the log that stay in memory. Older entries are read from storage
-	// when a lagging follower or a slow state machine needs them. Each batch counts as the size of its entries
-	// plus 64 bytes. Unapplied entries may use four times the bound, and entries that are not on disk yet always
-	// stay in memory. A node keeps less while no follower lags. Default 8 MiB.
+	// LogCacheBytes bounds the newest entries that stay in memory. Unapplied entries may use four times as much, and
+	// unsaved ones always stay. Default 8 MiB.
 	LogCacheBytes int
 
-	// SnapshotEntries and SnapshotBytes say when the node takes a snapshot and compacts its log. It does so once
-	// it has applied SnapshotEntries entries, or SnapshotBytes bytes of entries, since the last snapshot. In
-	// either case these entries must also be at least as large as the last snapshot. Default 100,000 and 32 MiB.
+	// SnapshotEntries and SnapshotBytes say when the node takes a snapshot and compacts its log: after that many
+	// applied entries or bytes of entries, whichever comes first. The entries must also be at least as large as the
+	// last snapshot. Default 100,000 and 32 MiB.
 	SnapshotEntries, SnapshotBytes int
 
-	// TrailingEntries is how many entries before a snapshot are kept for followers that lag a little, up to a
-	// total size of SnapshotBytes. Default 10,000.
-	//
-	// More entries are kept if a follower that is in contact still lacks them. The limit for those is four times
-	// SnapshotBytes or four times the size of the snapshot, whichever is more. The entries after a snapshot that is
-	// being sent stay until the follower has caught up, as long as it is faster than the writes.
+	// TrailingEntries is how many entries before a snapshot are kept for lagging followers, up to SnapshotBytes.
+	// Default 10,000. For a follower in contact the node keeps more, up to four times the larger of SnapshotBytes and
+	// the snapshot. Entries after a snapshot that is being sent stay while the follower gains on the log.
 	TrailingEntries int
 
-	// SnapshotRate bounds how fast a follower that lags far behind is brought up to date, in bytes per second. It
-	// applies to snapshots, and to entries that must be read from storage. Such entries are sent at this rate plus
-	// the rate at which the log grows, and a snapshot at least as fast as the log grows. It does not apply to a follower
-	// that the majority needs. Default 32 MiB.
+	// SnapshotRate bounds the bytes per second with which a follower that is far behind catches up, from a snapshot or
+	// from stored entries. The rate rises with the growth of the log, and does not apply to a follower that the
+	// majority needs. Default 32 MiB.
 	SnapshotRate int
 
-	// MaxSessions bounds the number of client sessions. When one more is opened, the least recently used session
-	// expires, judged by the order of the log. All members apply the setting of the leader that opens a session.
-	// Default 4096, at most 65,536.
+	// MaxSessions bounds the sessions, see [Session]. One more expires the least recently used. The setting of the
+	// leader that opens a session applies. Default 4096, at most 65,536.
 	MaxSessions int
 
-	// SessionReplyBytes bounds the replies that sessions keep until their clients have received them. Each reply
-	// counts as its size plus 64 bytes. Beyond the bound the oldest replies are dropped. Kept replies are part of
-	// each snapshot. All members apply the setting of the leader that opens a session. Default 16 MiB, at most
-	// 256 MiB.
+	// SessionReplyBytes bounds the replies that sessions keep, also in snapshots. Each counts 64 bytes extra. Beyond
+	// the bound the oldest are dropped, see [ErrReplyDropped]. It applies like MaxSessions. Default 16 MiB, at most 256
+	// MiB.
 	SessionReplyBytes int
 
-	// Logger receives what operators need to know. Nothing is logged per message. If Logger is nil, warnings
-	// and errors go to slog.Default(). zap.NewNop() logs nothing.
+	// Logger receives rare events for operators. If it is nil, warnings and errors go to slog.Default().
 	Logger *zap.Logger
 }
 
-// NewConfig returns the Config for production, with Join and Repair. Give all members the same peers, at every start.
-// A member then bootstraps the cluster at its first start, continues after a restart, and heals by itself after its data was
-// lost or damaged. A node that is not among peers, or was removed, waits to be added.
+// NewConfig returns the Config for production, with Join and Repair. Give all members the same peers, at every start. A
+// member then bootstraps the cluster at its first start, continues after a restart, and heals by itself after its data
+// was lost or damaged. A node that is not among peers, or was removed, waits to be added.
 func NewConfig(id NodeID, address string, peers map[NodeID]string) Config {
 	return Config{ID: id, Address: address, Peers: maps.Clone(peers), Join: true, Repair: true}
 }

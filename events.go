@@ -8,8 +8,7 @@ import (
 	"github.com/raft/raft/internal/engine"
 )
 
-// Event is a line that a node logs about something rare, such as an election, a snapshot or a refused peer. Its
-// wording may change between releases.
+// Event is a line that a node logs about something rare, such as an election. Its wording may change between releases.
 type Event struct {
 	Time    time.Time         `json:"time"`
 	Node    NodeID            `json:"node"`
@@ -20,23 +19,22 @@ type Event struct {
 	Term    Term              `json:"term,omitempty"`
 	Fields  map[string]string `json:"fields,omitempty"` // the other fields of the line
 
-	// Missed is how many events were dropped between the previous one that the reader got and this one.
+	// Missed is how many events were dropped just before this one.
 	Missed uint64 `json:"missed,omitempty"`
 }
 
 // maxEvents is how many events wait for one reader.
 const maxEvents = 256
 
-// Events returns a new channel that receives all later events, independently of Config.Logger. A slow reader never
-// delays the node. If more than 256 events are waiting, the oldest are dropped, and Event.Missed says how many.
-// The channel is closed once ctx has ended or the node has stopped.
+// Events returns a channel with all later events, whatever Config.Logger is. If more than 256 are waiting, the oldest
+// are dropped, so a slow reader never delays the node. The channel is closed once ctx has ended or the node has
+// stopped.
 func (n *Node) Events(ctx context.Context) <-chan Event {
 	return watchEvents(ctx, &n.engine.Events)
 }
 
-// Events is [Node.Events] for everything that the host logs. The events of its replicas have the field "group". If
-// more than four groups log the same action within ten seconds, one event summarizes the further groups.
-// Node.Events of a replica omits nothing.
+// Events is [Node.Events] for the host and its replicas, whose events have the field "group". If more than four groups
+// log the same action within ten seconds, one event summarizes the rest.
 func (h *Host) Events(ctx context.Context) <-chan Event {
 	return watchEvents(ctx, &h.engine.Events)
 }

@@ -8,16 +8,12 @@ import (
 	"github.com/raft/raft/internal/transport"
 )
 
-// Host runs the members of many Raft groups in one process (multi-Raft). Each group is a cluster with its own
-// leader and its own state machine. A group's member on this host is called its replica, and is an ordinary
-// [*Node]. All replicas share one directory, one log with one sync, one transport, and the budgets in
-// [HostConfig].
+// Host runs the members of many Raft groups in one process (multi-Raft). Each group has its own leader and state
+// machine. Its member on this host is called a replica, and is an ordinary [*Node]. All replicas share one directory,
+// one log and one transport. An idle group sleeps (quiescence), and sends nothing until it is needed.
 //
-// An idle group sleeps (quiescence): it runs no timers and sends no messages until it is needed. The hosts
-// exchange host heartbeats instead, which stand for all their groups.
-//
-// Make a Host with [NewHost], start it with [Host.Start], and add groups with [Host.Create]. Its methods may be
-// called from any goroutine.
+// Make a Host with [NewHost], start it with [Host.Start], and add groups with [Host.Create]. Its methods may be called
+// from any goroutine.
 type Host struct {
 	config    HostConfig // with defaults
 	given     Config     // without
@@ -25,10 +21,7 @@ type Host struct {
 	engine    *engine.Host
 }
 
-// NewHost checks the configuration and returns a host that is ready to start. It writes nothing. The error
-// matches [ErrConfig] and names every problem.
-//
-// The host owns the transport and closes it when it stops. If NewHost fails, the transport stays with the caller.
+// NewHost is [NewNode] for a host, with the same errors and the same ownership of the transport.
 func NewHost(config HostConfig, transport Transport) (*Host, error) {
 	given := config.clone()
 	config = config.withDefaults()
@@ -47,33 +40,28 @@ func NewHost(config HostConfig, transport Transport) (*Host, error) {
 	return h, nil
 }
 
-// Start opens the directory, listens for other hosts, and starts the replicas that the directory holds. It returns
-// once each replica has started as by [Node.Start], or has failed to start. It stops waiting for a replica that
-// applies nothing for 5 s by default (10 election timeouts). A replica that cannot start does not stop the host:
-// see [Host.Status] and [Node.Err].
+// Start starts the host and the replicas in its directory, each as by [Node.Start]. It stops waiting for a replica that
+// applies nothing for 5 s by default (10 election timeouts). A replica that cannot start does not stop the host, and
+// shows in [Host.Status].
 //
-// The error matches [ErrDataDirInUse], [ErrNoData] or [ErrCorrupt] in the same cases as for a node. With Config.Repair,
-// a host whose log has damaged records starts, and each of its replicas asks for a repair. ctx bounds
-// only the start: if ctx ends first, the host stops, and Start returns the error of ctx. Start may be called once.
+// The error matches [ErrDataDirInUse], [ErrNoData] or [ErrCorrupt] as for a node. With Config.Repair, a host with
+// damaged log records starts, and its replicas ask for repairs. If ctx ends first, the host stops. Start may be called
+// once.
 func (h *Host) Start(ctx context.Context) error { return h.engine.Start(ctx) }
 
-// Drain, if on is true, hands over the leadership of all groups, and returns once the host leads none. A draining
-// host refuses new replicas. Its replicas still vote and serve, but lead only while no other voter is fit to lead.
-// The host drains until Drain is called with on false, or until the host stops.
+// Drain, if on is true, hands over the leadership of all groups, and returns once the host leads none. A draining host
+// refuses new replicas. Its replicas still vote and serve, but lead only if no other voter is fit. It drains until
+// Drain is called with false, even after an error.
 //
-// The error matches [ErrTransferFailed] if the remaining groups find no successor for 5 s by default (10 election
-// timeouts). A group with one voter never finds one. After that error, or if ctx ends, the host continues to
-// drain.
+// The error matches [ErrTransferFailed] if a group finds no successor for 5 s by default (10 election timeouts), as a
+// group with one voter never does.
 func (h *Host) Drain(ctx context.Context, on bool) error { return h.engine.Drain(ctx, on) }
 
-// Stop stops all replicas as [Node.Stop] does, so leaders hand over first. It then closes the transport and the
-// directory. If ctx ends first, Stop returns the error of ctx, and the host continues to stop. Stop may be called
-// several times, and before Start.
+// Stop is [Node.Stop] for all replicas, and then closes the transport and the directory.
 func (h *Host) Stop(ctx context.Context) error { return h.engine.Stop(ctx) }
 
 // Done returns a channel that is closed once the host has stopped, with all its replicas.
 func (h *Host) Done() <-chan struct{} { return h.engine.Done() }
 
-// Err returns why the host stopped. It returns nil while the host runs and after a clean stop. A host stops by
-// itself only if its transport panics, or if its log cannot be written.
+// Err is [Node.Err] for the host. A host stops by itself only if its log cannot be written or its transport panics.
 func (h *Host) Err() error { return h.engine.Err() }

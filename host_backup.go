@@ -19,23 +19,19 @@ type GroupBackup struct {
 	Info  BackupInfo `json:"backup,omitzero"` // as the manifest has it; zero without a manifest
 }
 
-// Backup writes a set of backups to dir, with one for each group that has this host as a member. Each has all writes that were
-// acknowledged before the call. They are not of one moment. If groups are spread over more hosts, back up each host, or use
-// "raftctl backup", which takes each group once. The set lacks the groups in which this host is the witness.
+// Backup writes a set of backups to dir, one for each group in which this host is a member and no witness. Each has all
+// writes that were acknowledged before the call, but they are not of one moment. If groups are spread over more hosts,
+// back up each host, or use "raftctl backup". Backup waits for groups without a leader.
 //
-// dir is created if needed. A set that it has is replaced only once the new one is complete and checked, so after an error or
-// a crash the call may be repeated.
-//
-// The error matches [fs.ErrExist], and the earlier set stays, if that is newer, is of another cluster, is from before a recovery,
-// or has a group that this host has lost. To insist, remove its manifest.json. It matches too if dir lies in a data directory.
-// An earlier backup is removed only if the new one is proven to continue it. Otherwise it moves into a directory such as
-// dir/kept-1. Those of groups that the host has deleted or left stay in dir, unlisted.
-//
-// Backup waits for a group without a leader. It waits for 10 s by default (20 election timeouts) while the host may lack a replica,
-// as after its start or the loss of its disk, and then fails with [ErrNotAccepted]. It fails with [ErrStopped] if a replica has
-// stopped, and with [ErrDiverged] if one has diverged, or the states of its group differ and no majority agrees.
-// The error matches [ErrNoData] if there is no group, and [ErrDataDirInUse] while another backup writes to dir. If the host
-// has only witnesses, it matches both ErrNoData and [ErrWitness].
+// An earlier set in dir is replaced only once the new one is complete, so the call may be repeated after an error or a
+// crash. An earlier backup that the new one is not proven to continue moves to a directory such as dir/kept-1. The
+// error matches
+//   - [fs.ErrExist] if dir lies in a data directory, or if its set is newer, of another cluster, from before a
+//     recovery, or has a group that this host has lost (to insist, remove manifest.json);
+//   - [ErrNotAccepted] if the host may still lack a replica after 10 s by default (20 election timeouts);
+//   - [ErrStopped] if a replica has stopped, and [ErrDiverged] if one has diverged or its group has no agreed state;
+//   - [ErrNoData] if there is no group, together with [ErrWitness] if there are only witnesses;
+//   - [ErrDataDirInUse] while another backup writes to dir.
 func (h *Host) Backup(ctx context.Context, dir string) ([]GroupBackup, error) {
 	groups, isLeftOut, err := h.groupsToBackUp(ctx)
 	if err != nil {
@@ -71,17 +67,16 @@ func (h *Host) groupsToBackUp(ctx context.Context) (groups []GroupID, isLeftOut 
 	return o.GroupsToBackUp(h.config.ID, h.engine.Shared())
 }
 
-// ReadBackupSet lists the backups of the set in dir, sorted by group. It reads only the manifest. If dir has none, it lists the
-// files that are named after a group, such as 7 or 7.backup, so backups that were taken one by one can be restored together.
-//
-// The error matches [ErrCorrupt] if the set was interrupted or its manifest is damaged, and [ErrNoData] if there is no backup.
+// ReadBackupSet lists the backups in the manifest of dir, sorted by group. Without a manifest it lists the files that
+// are named after a group, such as 7 or 7.backup. The error matches [ErrCorrupt] if the set was interrupted or its
+// manifest is damaged, and [ErrNoData] if there is no backup.
 func ReadBackupSet(dir string) ([]GroupBackup, error) {
 	backups, err := recovery.ReadSet(dir)
 	return convertAll(backups, publicBackup), err
 }
 
-// VerifyBackupSet is [ReadBackupSet], and also reads and checks each backup. If one is missing, damaged, or not the one that
-// the manifest lists, the error matches [ErrCorrupt].
+// VerifyBackupSet is [ReadBackupSet], and also reads each backup. If one is missing, damaged or not the listed one, the
+// error matches [ErrCorrupt].
 func VerifyBackupSet(ctx context.Context, dir string) ([]GroupBackup, error) {
 	backups, err := recovery.ReadSet(dir)
 	if err != nil {
@@ -97,21 +92,18 @@ func VerifyBackupSet(ctx context.Context, dir string) ([]GroupBackup, error) {
 	return convertAll(backups, publicBackup), nil
 }
 
-// RestoreHost makes each backup a new group in the directory of a host that is not running, as [RestoreBackup] does for a
-// node. member is that host, and the only member of these groups. Restore each group on one host only, and add the other hosts
-// to it afterwards. backups are those of [ReadBackupSet], or some of them.
+// RestoreHost is [RestoreBackup] for a stopped host: each backup from [ReadBackupSet] becomes a new group in hostDir,
+// with member as its only member. Restore each group on one host only, and add the other hosts afterwards. hostDir may
+// be missing, or have other groups. After an error or a crash, repeat the call before you start the host.
 //
-// hostDir is created if needed. It may have replicas of other groups. If a [DurableStateMachine] has a state of a restored
-// group, the next start has HostConfig.Open discard that. If it is newer than the backup, that needs the earlier deletion of the
-// host's replica. Otherwise the state stays, and the restored replica stops with [ErrOtherDisk].
-//
-// After an error or a crash, repeat the call. It also succeeds if the restore was complete, unless the host has run since. A host
-// that starts during an unfinished restore counts these groups as stopped, and bootstraps none of them.
+// HostConfig.Open is told to discard the old state of a [DurableStateMachine]. If that state is newer than the backup,
+// delete its replica first. Otherwise the state stays, and the restored replica stops with [ErrOtherDisk].
 //
 // The error matches
-//   - [ErrCorrupt] if a backup is missing or damaged, is of another group, or is not the one that the manifest lists;
-//   - [fs.ErrExist] if the host has a replica of one of the groups, or hostDir is the directory of a plain node;
-//   - [ErrInvalidChange] if hostDir belongs to another host, two backups are of one group, or their cluster names differ;
+//   - [ErrCorrupt] if a backup is missing, damaged, of another group or not the listed one;
+//   - [fs.ErrExist] if the host has one of the groups, or hostDir belongs to a plain node;
+//   - [ErrInvalidChange] if hostDir belongs to another host, two backups are of one group, or their cluster names
+//     differ;
 //   - [ErrDataDirInUse] if the host is running, and [ErrDiskFull] if the groups do not fit.
 func RestoreHost(ctx context.Context, hostDir string, member Member, backups []GroupBackup) error {
 	r := recovery.HostRestore{Member: proto.Member(member), Backups: convertAll(backups, GroupBackup.internal), Draw: engine.RandomOdd}

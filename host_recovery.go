@@ -37,8 +37,8 @@ func (r *ReplicaSurvivor) UnmarshalJSON(data []byte) error {
 	return err
 }
 
-// InspectHost is [InspectSurvivor] for all replicas of a host. Damage that is confined to one of them is no error, and shows
-// in its Problem.
+// InspectHost is [InspectSurvivor] for all replicas of a host. Damage to one replica is no error, and shows in its
+// Problem.
 func InspectHost(ctx context.Context, hostDir string) (HostSurvivor, error) {
 	s, err := recovery.InspectHost(ctx, hostDir, nil)
 	return publicHostSurvivor(s), err
@@ -70,22 +70,19 @@ type GroupRecovery struct {
 	LacksSnapshot bool `json:"lacks_snapshot,omitempty"`
 }
 
-// PlanRecovery says how the groups of these hosts get a majority again, if all other hosts are lost for good. It changes nothing.
-// The order of the survivors does not matter. The error matches [ErrInvalidChange] if a host is given twice, or a description
-// is invalid.
+// PlanRecovery says how the groups of these hosts get a majority again if all other hosts are lost for good. It changes
+// nothing. The error matches [ErrInvalidChange] if a host is given twice, or a description is invalid.
 func PlanRecovery(survivors ...HostSurvivor) (RecoveryPlan, error) {
 	plan, err := recovery.Plan(convertAll(survivors, HostSurvivor.internal))
 	return publicPlan(plan), err
 }
 
-// RecoverHost does the part of the plan of [PlanRecovery] that concerns the host in hostDir. It recovers the groups for which
-// that host is the survivor, as [RecoverCluster] does, and can lose acknowledged commands in the same way.
+// RecoverHost carries out the part of [PlanRecovery] that concerns the host in hostDir. Like [RecoverCluster], it can
+// lose acknowledged commands. Stop and inspect all remaining hosts. Then call RecoverHost for each directory, with the
+// descriptions of all, and start the hosts once all calls have succeeded. After an error or a crash, repeat the call.
 //
-// Stop all remaining hosts, and inspect each. Then call RecoverHost for each directory, on whichever machine has it, with the
-// descriptions of all of them. Start the hosts once all calls have succeeded. After an error or a crash, repeat the call.
-//
-// The error matches [ErrInvalidChange] if the host is not among the survivors, or a replica that is to be changed differs from
-// its description. No file was changed then. Further errors are those of RecoverCluster.
+// The error matches [ErrInvalidChange], and nothing has changed, if the host is not among the survivors or differs from
+// its description. Further errors are those of RecoverCluster.
 func RecoverHost(ctx context.Context, hostDir string, survivors ...HostSurvivor) error {
 	return recovery.HostRecovery{Survivors: convertAll(survivors, HostSurvivor.internal), Draw: engine.RandomOdd}.In(ctx, hostDir)
 }

@@ -10,8 +10,7 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// HostStatus is what a host knows about itself at one moment. It is a copy. [Host.Overview] adds the health of
-// each group.
+// HostStatus is what a host knows about itself at one moment. [Host.Overview] adds the health of each group.
 type HostStatus struct {
 	ID       NodeID     `json:"id"`
 	Draining bool       `json:"draining,omitempty"` // see [Host.Drain]
@@ -34,8 +33,8 @@ type HostStatus struct {
 	// Busiest lists up to ten groups that have had the most entries and reads lately.
 	Busiest []GroupLoad `json:"busiest,omitempty"`
 
-	// Troubled lists up to ten groups: first those that have stopped with an error, then those whose logs exceed
-	// their share of LogBytes, then those without a leader.
+	// Troubled lists up to ten groups: first those that stopped with an error, then those over their share of LogBytes,
+	// then those without a leader.
 	Troubled []GroupTrouble `json:"troubled,omitempty"`
 }
 
@@ -63,8 +62,7 @@ type HostPeer struct {
 
 const maxListed = 10 // troubled groups, and busy ones
 
-// Status returns what the host knows at this moment. It waits for no replica. Until the host has opened its
-// directory, only the ID is set.
+// Status returns what the host knows, without waiting for a replica. Before the start only the ID is set.
 func (h *Host) Status() HostStatus {
 	shared := h.engine.Shared()
 	if shared == nil {
@@ -132,28 +130,26 @@ func (s *HostStatus) noteLoad(load GroupLoad) {
 	}
 }
 
-// HostOverview is the health of a host and of all its groups, as far as its replicas know. It is a copy.
+// HostOverview is the health of a host and of all its groups, as far as its replicas know.
 type HostOverview struct {
 	Status  HostStatus `json:"status"`
 	Address string     `json:"address,omitempty"` // as in its HostConfig
 	Zone    string     `json:"zone,omitempty"`    // likewise
 
-	// Readiness says whether this host is ready. A rolling update may continue with the next host once all hosts
-	// are ready. The two checks below come first. Those of [Status.Readiness] follow, and each covers all replicas
-	// that are neither joining nor removed. They leave out a poisoned group, in which the application has failed on so
-	// many replicas that no majority is left.
+	// Readiness says whether this host is ready. A rolling update may continue once all hosts are. After the two checks
+	// below come those of [Status.Readiness], for all replicas that are neither joining nor removed. They leave out a
+	// group in which the application has failed on so many replicas that no majority is left.
 	//
 	//	host      the host is running
-	//	replicas  the host has at least one replica; no replica that a group depends on is missing or damaged;
-	//	          the groups that it leads have their voters. ReadyOptions.WithoutLeader omits this check.
+	//	replicas  it has a replica, lacks none that a group depends on, and the groups that it leads have their
+	//	          voters; omitted with ReadyOptions.WithoutLeader
 	Readiness Readiness `json:"readiness"`
 
 	// Groups has all replicas, in the order of the constants of [GroupState].
 	Groups []GroupStatus `json:"groups"`
 }
 
-// Overview reports on all replicas without waking any. It waits for their event loops, which never block. Replicas
-// that have stayed asleep since the last call are not asked again.
+// Overview reports on all replicas without waking any.
 func (h *Host) Overview(options ReadyOptions) HostOverview {
 	judged := h.engine.Overview(proto.ReadyOptions(options))
 	o := HostOverview{Status: h.statusOf(judged.Tenants), Readiness: readinessOf(judged.Readiness), Groups: make([]GroupStatus, len(judged.Groups))}
@@ -191,7 +187,7 @@ func (h *Host) witnessOf(g overview.GroupStatus) NodeID {
 	return g.Witness
 }
 
-// GroupStatus is one replica in a [HostOverview]. [Node.Status] explains the fields that both have.
+// GroupStatus is one replica in a [HostOverview]. [Status] explains the fields that both have.
 type GroupStatus struct {
 	Group  GroupID    `json:"group"`
 	State  GroupState `json:"state"`
@@ -213,13 +209,13 @@ type GroupStatus struct {
 	Learners []NodeID `json:"learners,omitempty"`
 	Changing bool     `json:"changing,omitempty"` // these members are joint, or not known to be committed
 
-	// Promoting is a learner to which this leader means to give a vote, or the role of another member. If there are several, it is any of them.
+	// Promoting is a learner to which this leader means to give a vote, or the role of another member.
 	Promoting NodeID `json:"promoting,omitempty"`
 
 	SnapshotBytes uint64 `json:"snapshot_bytes"`
 	LogBytes      int64  `json:"log_bytes"` // its part of HostStatus.LogBytes
 
-	// Witness is the voter or learner that is a witness. A replica that is a witness names its own host, even if it is no member.
+	// Witness is the member that is a witness. A witness names its own host even if it is no member.
 	Witness      NodeID    `json:"witness,omitempty"`
 	WitnessBytes uint64    `json:"witness_bytes,omitempty"`
 	OneCopySince time.Time `json:"one_copy_since,omitzero"`

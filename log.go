@@ -7,7 +7,7 @@ import (
 
 // The entries of the log, as users see them. The rules of the log are in internal/core/raftlog.
 
-// EntryKind says what a log entry is for. The numbers are part of the protocol and of the disk format.
+// EntryKind says what a log entry is for. The numbers never change.
 type EntryKind = proto.EntryKind
 
 // The kinds of entries.
@@ -34,50 +34,32 @@ const (
 //
 // Its fields are:
 //
-//	Term  Term      // the term in which a leader appended the entry
-//	Index Index     // the position of the entry in the log
-//	Kind  EntryKind // what the entry is for
-//	Data  []byte    // the command for an EntryCommand; for other kinds, an encoding of this package
+//	Term  Term
+//	Index Index
+//	Kind  EntryKind
+//	Data  []byte // the command of an EntryCommand; otherwise an encoding of this package
 //
 // Its methods are:
 //
-//	// Summary returns the content of an entry as a line for people: the members of a configuration, the session,
-//	// or the first 48 bytes of a command, quoted. Its words may change between releases.
-//	Summary() string
+//	Summary() string // the content as one line for people
 type LogEntry = proto.LogEntry
 
 // EntryID identifies an entry: no two entries of a cluster have the same index and term.
 //
 // Its fields are:
 //
-//	Index Index // the position of the entry in the log
-//	Term  Term  // the term in which a leader appended the entry
+//	Index Index
+//	Term  Term
 type EntryID = proto.EntryID
 
-// Entries is an immutable sequence of consecutive entries in encoded form. Entries of one term form a
-// group:
-//
-//	[term, first index, [[kind, data], [kind, data], ...]]
-//
-// An entry is encoded once, by the goroutine that proposes it. The log, the messages and the followers' logs all
-// use the same bytes. The zero value holds no entries.
+// Entries is an immutable sequence of consecutive entries in encoded form, for storages. The zero value holds none.
 //
 // Its methods are:
 //
-//	// Len returns the number of entries.
 //	Len() int
-//
-//	// First returns the index of the first entry, 0 if there is none.
-//	First() Index
-//
-//	// Size returns how many bytes the entries take in memory. On the wire and on disk they take a few more
-//	// for headers.
-//	Size() int
-//
-//	// All yields the entries in order. Their Data aliases the encoded form and must not be changed.
-//	All() iter.Seq[LogEntry]
-//
-//	// AppendBinary appends the encoded form. Equal entries have equal bytes, however they were batched.
+//	First() Index            // 0 if there is no entry
+//	Size() int               // bytes in memory
+//	All() iter.Seq[LogEntry] // their Data must not be changed
 //	AppendBinary(dst []byte) ([]byte, error)
 type Entries = proto.Entries
 
@@ -85,15 +67,16 @@ type Entries = proto.Entries
 // and their kinds are below 128.
 func MakeEntries(entries ...LogEntry) Entries { return proto.MakeEntries(entries...) }
 
-// ParseEntries reads what AppendBinary wrote, for entries that start at index first. The result aliases
-// raw, which must not change afterwards. Every length is checked. The error matches [ErrInvalidMessage].
+// ParseEntries reads what Entries.AppendBinary wrote, for entries that start at index first. raw must not change
+// afterwards. The error matches [ErrInvalidMessage].
 func ParseEntries(first Index, raw []byte) (Entries, error) { return proto.ParseEntries(first, raw) }
 
-// InspectLog calls visit for each entry that a data directory still holds, starting at the index first, until
-// visit returns false. The last entries may be uncommitted. In a damaged directory InspectLog visits the entries
-// before the damage, and then returns the error. Otherwise it behaves like [InspectSurvivor].
+// InspectLog calls visit for each entry in the directory of a stopped node, from the index first on, until visit
+// returns false. The last entries may be uncommitted. If there is damage, it visits the entries before it and returns
+// the error. Paths and errors are those of [InspectSurvivor].
 //
-// The entries that a recovery has set aside for [Node.RetainLog] come first. dataDir may also name their file, even while the node runs.
+// Entries that a recovery has set aside for [Node.RetainLog] come first. dataDir may also name their file, even while
+// the node runs.
 func InspectLog(dataDir string, first Index, visit func(LogEntry) bool) error {
 	return recovery.ReadLog(dataDir, first, visit)
 }

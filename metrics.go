@@ -7,8 +7,7 @@ import (
 	"github.com/raft/raft/internal/replica/meter"
 )
 
-// Metrics is what a node has counted since its start. It is a copy. Indexes, the leader and the lag
-// of peers are in [Status]. Histograms count seconds unless they say otherwise.
+// Metrics is what a node has counted since its start. Histograms count seconds unless they say otherwise.
 type Metrics struct {
 	// Proposals by their result on this node. A forwarded proposal counts as NotLeader here, and by its result on
 	// the leader.
@@ -54,8 +53,8 @@ type Metrics struct {
 
 	PeerErrors map[NodeID]uint64 `json:"peer_errors"` // failed requests to each member
 
-	// CertificateExpiry is when the first of the certificates expires that a [TCPTransport] presents, intermediate ones
-	// included. It is zero without [WithTLS] or [WithCurrentTLS], because those of [WithKey] never expire.
+	// CertificateExpiry is when the first certificate of the presented chain expires. It is zero without [WithTLS] or
+	// [WithCurrentTLS].
 	CertificateExpiry time.Time `json:"certificate_expiry,omitzero"`
 }
 
@@ -85,8 +84,7 @@ func histogram(h *meter.Histogram, first, last int, unit float64) Histogram {
 // shortHistogram copies a histogram of durations from 16 µs to 8 s.
 func shortHistogram(h *meter.Histogram) Histogram { return histogram(h, 4, 23, 1e6) }
 
-// Metrics returns a copy of the node's counters. It waits neither for the event loop nor for a disk,
-// and works before Run and after it.
+// Metrics returns a copy of the node's counters, at any time and without waiting.
 func (n *Node) Metrics() Metrics {
 	m := metricsOf(&n.replica.Meters)
 	m.addPresent(n.replica, n.engine.Now())
@@ -94,8 +92,8 @@ func (n *Node) Metrics() Metrics {
 	return m
 }
 
-// Metrics returns the sums of the counters of all replicas since the host's start, including replicas that were
-// stopped or deleted. Sync and Segments describe the shared log, and OldestEntryAge the oldest entry in that log.
+// Metrics returns the sums over all replicas since the host's start, including deleted ones. Sync, Segments and
+// OldestEntryAge describe the shared log.
 func (h *Host) Metrics() Metrics {
 	meters, replicas := h.engine.Meters()
 	sum, now := metricsOf(meters), h.engine.Now()

@@ -9,9 +9,8 @@ import (
 	"github.com/raft/raft/internal/transport"
 )
 
-// Node is one member of a cluster. Make it with [NewNode], start it with [Node.Start] or [Node.Run], and stop it
-// with [Node.Stop]. A [Host] makes and starts a Node for each of its groups. The methods of a Node may be called
-// from any goroutine, but the [StateMachine] must not call a method that waits.
+// Node is one member of a cluster. Make it with [NewNode], start it with [Node.Start], and stop it with [Node.Stop].
+// Its methods may be called from any goroutine, but the [StateMachine] must not call one that waits.
 type Node struct {
 	// Immutable.
 	config    Config
@@ -22,11 +21,8 @@ type Node struct {
 	tuning tuning
 }
 
-// NewNode checks the configuration and returns a node that is ready to run. It writes nothing. The
-// error matches [ErrConfig] and names every problem. sm is nil for a witness, see Config.Witness.
-//
-// The node owns the transport and closes it when it stops. If NewNode fails, the transport stays
-// with the caller.
+// NewNode returns a node that is ready to start. It writes nothing. sm is nil for a witness. The error matches
+// [ErrConfig] and names every problem. Unless NewNode fails, the node owns the transport and closes it when it stops.
 func NewNode(config Config, sm StateMachine, transport Transport) (*Node, error) {
 	given := config.clone()
 	config = config.withDefaults()
@@ -57,35 +53,27 @@ func newNode(given *Config, config Config, sm StateMachine, t *transport.Transpo
 	return n
 }
 
-// Run starts the node and serves until ctx ends, [Node.Stop] is called, or the node meets a fatal error. Run
-// returns the fatal error. It returns nil if ctx ended or Stop was called, even if Stop was called before Run. Run
-// may be called once. Further calls return [ErrAlreadyRun].
-//
-// If ctx ends, the node stops without handing over leadership. When Run returns, every waiting call and [Node.View]
-// has ended, and so has every goroutine of the node, except one that waits for a blocked logger.
+// Run is [Node.Start] for a caller that waits until the node has stopped. It returns nil once ctx ends or [Node.Stop]
+// is called, and otherwise the fatal error. If ctx ends, the node does not hand over leadership. When Run returns,
+// every waiting call has ended, and every goroutine except one that waits for a blocked logger.
 func (n *Node) Run(ctx context.Context) error { return n.engine.Run(ctx) }
 
-// Start is [Node.Run] in the background. It returns once the node listens for its peers and its state
-// machine has caught up with what the node knew to be committed when it last stopped. It does not
-// wait for a leader, see [Node.WaitForLeader].
+// Start runs the node in the background, until [Node.Stop] or a fatal error. It returns once the node listens and has
+// applied what it knew to be committed when it last stopped. It does not wait for a leader. If ctx ends first, the node
+// stops. A Node can be started once.
 //
-// If the node cannot start, Start returns the error that Run would return. ctx bounds only the start: if ctx ends
-// first, the node stops, and Start returns the error of ctx. After a successful start the node runs until
-// [Node.Stop] is called or a fatal error occurs, see [Node.Done] and [Node.Err].
+// The errors to act on are [ErrConfig], [ErrDataDirInUse], [ErrNoData], [ErrCorrupt], [ErrRemoved] and [ErrOtherDisk].
+// [Node.Err] reports those that occur later.
 func (n *Node) Start(ctx context.Context) error { return n.engine.Start(ctx) }
 
-// Stop stops the node and waits until Run has returned. A leader first hands over leadership, as
-// [Node.TransferLeadership] does, so that the other members need not wait for an election. If ctx ends first, Stop
-// returns the error of ctx, and the node continues to stop.
-//
-// Proposals that are not in the log yet fail with [ErrStopped]. Those that are in the log without
-// an outcome fail with [*OutcomeUnknownError]. Stop may be called several times. If it is called
-// before Run, Run returns at once.
+// Stop hands over leadership if the node leads, stops the node, and waits for that. If ctx ends first, Stop returns its
+// error and the node continues to stop. Waiting commands fail with [ErrStopped], or with an [*OutcomeUnknownError] if
+// they are in the log. Stop may be called several times, and before the start.
 func (n *Node) Stop(ctx context.Context) error { return n.engine.Stop(ctx) }
 
 // Done returns a channel that is closed once the node has stopped.
 func (n *Node) Done() <-chan struct{} { return n.engine.Done() }
 
-// Err returns why the node stopped. It returns nil while the node runs and after a clean stop. The
-// reason is available as soon as any call returns [ErrStopped], which may be before Run returns.
+// Err returns why the node stopped, as soon as any call returns [ErrStopped]. It returns nil while the node runs and
+// after a clean stop.
 func (n *Node) Err() error { return n.engine.Err() }

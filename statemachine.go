@@ -10,29 +10,20 @@ import (
 	"github.com/raft/raft/internal/replica"
 )
 
-// StateMachine is the state that the cluster replicates. Only commands change it. All three methods are called
-// from one goroutine of the node. On a [Host] they are called from the host's workers, one call at a time.
-//
-// The methods must be deterministic, because every member executes the same commands and must reach the same state
-// (thesis §2.1). They must not call a method of the Node that waits. A panic in any of them stops the node, with
-// the panic as the cause.
+// StateMachine is the state that the cluster replicates. Only commands change it. The node calls one method at a time,
+// and finds extensions such as [StreamingStateMachine] by type assertion. The methods must be deterministic (thesis
+// §2.1), and must not call a method of the Node that waits. A panic in one stops the node.
 type StateMachine interface {
-	// Apply executes one committed command. Commands come in log order. command is valid only
-	// during the call and must not be changed, because the log may still write or send it. Copy
-	// what you keep.
-	//
-	// After Apply returns, the response belongs to the library. err is part of the result: it reaches the proposer
-	// as an [*ApplyError] and does not stop the node. See Config.ApplyErrors.
+	// Apply executes one committed command, in log order. It must not change command, and must copy what it keeps. The
+	// response then belongs to the library. err reaches the proposer as an [*ApplyError], and does not stop the node.
 	Apply(command []byte) (response []byte, err error)
 
-	// Snapshot returns the whole state. It is called between two commands, and the next command waits for it. The
-	// returned bytes are written to storage while later commands are applied, so they must not change: copy
-	// whatever Apply modifies in place. An error means that no snapshot is taken this time, and does not stop the
-	// node.
+	// Snapshot returns the whole state. The bytes are saved while later commands are applied, so they must not change.
+	// An error skips this snapshot, and does not stop the node.
 	Snapshot() ([]byte, error)
 
-	// Restore replaces the whole state with that of a snapshot, which may come from another member. It is called
-	// when the node starts, or at any later time. The state machine may keep snapshot. An error stops the node.
+	// Restore replaces the whole state with a snapshot from any member, at the start or at any later time. It may keep
+	// snapshot. An error stops the node.
 	Restore(snapshot []byte) error
 }
 
@@ -50,25 +41,26 @@ type ApplyResult struct {
 	Value    any   `json:"-" msgpack:"-"` // reaches a proposer on this node as Result.Value
 }
 
-// BatchStateMachine is an optional extension of [StateMachine], found by type assertion. The node
-// then calls ApplyBatch instead of Apply, with as many commands as are ready.
+// BatchStateMachine is an optional extension of [StateMachine]. The node calls ApplyBatch instead of Apply, with as
+// many commands as are ready.
 type BatchStateMachine interface {
 	// ApplyBatch executes the commands in order and writes the result of commands[i] to results[i].
 	// Both slices are reused after the return.
 	ApplyBatch(commands []Command, results []ApplyResult)
 }
 
-// TransactionalStateMachine is an optional extension of [StateMachine], found by type assertion, for a state
-// machine whose own storage can fail. The node calls ApplyTransaction instead of Apply and ApplyBatch.
+// TransactionalStateMachine is an optional extension of [StateMachine] whose own storage can fail. The node calls it
+// instead of Apply and ApplyBatch.
 type TransactionalStateMachine interface {
-	// ApplyTransaction is like [BatchStateMachine.ApplyBatch], but applies all commands or none. An error means
-	// that none of the commands counts as applied. The node stops with that error as the cause, and applies the
-	// commands again after its next start.
+	// ApplyTransaction is like [BatchStateMachine.ApplyBatch], but applies all commands or none. An error means none:
+	// the node stops, and applies them again after its next start.
 	ApplyTransaction(commands []Command, results []ApplyResult) error
 }
 
-// Unimplemented provides the methods of [StateMachine] for types that implement only the extensions. A type that
-// embeds it must be a [StreamingStateMachine], and a [BatchStateMachine] or a [TransactionalStateMachine].
+// Unimplemented provides the methods of [StateMachine] for a type that implements only extensions. A type that embeds
+// it is accepted only if it is a [StreamingStateMachine], and also a [BatchStateMachine] or a
+// [TransactionalStateMachine]. Otherwise [NewNode] fails with [ErrConfig], even if the type has its own Apply, Snapshot
+// or Restore.
 type Unimplemented struct{}
 
 // Apply is never called.
@@ -180,110 +172,83 @@ func funcsOf(sm StateMachine, known []error) replica.MachineFuncs {
 	return m
 }
 
-// StreamingStateMachine is an optional extension of [StateMachine] for large states, found by type assertion.
-// Snapshots are written and read as streams, so they need not fit into memory. They are written while commands are
-// applied. The node then calls neither Snapshot nor Restore.
+// StreamingStateMachine is an optional extension of [StateMachine] for large states. Snapshots are streams, and are
+// written while commands are applied. The node then calls neither Snapshot nor Restore.
 type StreamingStateMachine interface {
-	// CaptureSnapshot returns a view of the current state, which later commands do not change. It is called
-	// between two calls of Apply, and the next Apply waits for it. So it should be fast: use copy on write, a tree
-	// that shares its nodes, or a database transaction. The previous view has been closed before the call.
+	// CaptureSnapshot returns a view of the current state, which later commands do not change. The next command waits
+	// for it, so it should be fast. The previous view is closed before the call.
 	CaptureSnapshot() (SnapshotView, error)
 
-	// RestoreFrom replaces the whole state with what a view has written. It must read r up to io.EOF. If r returns
-	// another error, such as that of ctx when the node stops, the state is incomplete, and RestoreFrom must return
-	// the error. The node then restores again, if necessary after its next start. So RestoreFrom must also be able
-	// to replace an incomplete state.
-	//
-	// RestoreFrom may wait until a view that is being written is closed, because the ctx of that view has already
-	// ended. It must not wait for the node, which applies nothing meanwhile.
-	//
-	// An error has the same effect as an error of [StateMachine.Restore].
+	// RestoreFrom replaces the whole state with what a view has written. It must read r up to io.EOF, and return any
+	// other error of r. The node then restores again, so RestoreFrom must also replace an incomplete state. Its own
+	// errors stop the node. It may wait for an open view to be closed, but not for the node.
 	RestoreFrom(ctx context.Context, r io.Reader) error
 }
 
 // SnapshotView is the state of a state machine at one moment.
 type SnapshotView interface {
-	// WriteTo writes the state. It is called at most once, on a separate goroutine, while commands are applied. It
-	// must return the error of a failed write, and should return soon after ctx has ended. ctx ends when the node
-	// stops, restores a newer snapshot or a backup, or gives up the transfer that the view is for.
+	// WriteTo writes the state. It is called at most once, while commands are applied. It must return the error of a
+	// failed write, and should return soon after ctx has ended.
 	WriteTo(ctx context.Context, w io.Writer) error
 
 	// Close releases the view. It is always called, once.
 	Close() error
 }
 
-// ChecksumStateMachine is an optional extension of [StateMachine], found by type assertion. Members then compare
-// their states every Config.CompareInterval, and Status.Comparison names any member whose state differs.
+// ChecksumStateMachine is an optional extension of [StateMachine]. Members then compare their states every
+// Config.CompareInterval, see Status.Comparison.
 type ChecksumStateMachine interface {
-	// Checksum returns a sum that is equal for equal states, also after a restore. It is called between two
-	// commands, and the next command waits for it. So keep the sum up to date as commands are applied. After an
-	// error this node misses one comparison.
+	// Checksum returns a sum that is equal for equal states, also after a restore. The next command waits for it, so
+	// keep the sum up to date. An error skips one comparison.
 	Checksum() (uint64, error)
 }
 
-// ChecksumView is an optional extension of [SnapshotView], found by type assertion, for a state whose checksum
-// takes long to compute. It has the same effect as [ChecksumStateMachine]. If both are implemented, the node uses
-// ChecksumStateMachine. A leader that has seen no view yet captures one, to find out whether views implement
-// ChecksumView.
+// ChecksumView is an optional extension of [SnapshotView], for a checksum that takes long to compute. It has the effect
+// of [ChecksumStateMachine], which prevails if both exist.
 type ChecksumView interface {
-	// Checksum is called instead of WriteTo, under the same rules, while commands are applied. No
-	// snapshot is taken meanwhile.
+	// Checksum is called instead of WriteTo, under the same rules. No snapshot is taken meanwhile.
 	Checksum(ctx context.Context) (uint64, error)
 }
 
-// DurableStateMachine is an optional extension of [StateMachine], found by type assertion, for a state machine
-// that keeps its state on disk. Commands that it applied before a restart are not applied again.
+// DurableStateMachine is an optional extension of [StateMachine] for a state on disk. Commands that it applied before a
+// restart are not applied again. It must also be a [BatchStateMachine] or a [TransactionalStateMachine], which gets the
+// index of each command.
 //
-// The state machine must make the effect of a command durable together with the command's index. To learn the
-// index, it must implement [BatchStateMachine] or [TransactionalStateMachine]. The index must be part of its
-// snapshots. A restore need not be atomic, if the index is [PartialState] until it is complete. The node repeats
-// any restore that it has not seen become durable.
-//
-// The node keeps no second copy of the state. A follower that needs the state gets it straight from a view, which
-// stays open for the whole transfer, while commands are applied and Sync may be called. Only [Node.TakeSnapshot] writes
-// a snapshot, which is removed once the log has left it behind. Sessions are saved after each Sync. After a restart,
-// the replies to the session commands between that Sync and the restart are unknown.
+// It must make each effect durable together with its index, and include the index in its snapshots. A restore must be
+// atomic, or use [PartialState]. The node keeps no second copy of the state. It streams a view to a follower that needs
+// one, while commands are applied and Sync is called. After a restart, replies to the commands since the last Sync may
+// be lost, see [ErrReplyDropped].
 type DurableStateMachine interface {
-	// AppliedIndex returns the index of the last command whose effect the state contains, or 0 if it is empty.
-	// Run calls it at its start, and again after each repair, see Config.Repair. A [Host] calls it to check that a new
-	// state is empty. The result is ignored after an interrupted restore.
+	// AppliedIndex returns the index of the last command that the state contains, or 0 if it is empty. It is called at
+	// the start and after each repair.
 	AppliedIndex() (Index, error)
 
-	// Sync makes durable what was applied or restored, and returns the index up to which everything is
-	// durable. The log is compacted up to that index.
+	// Sync makes durable what was applied or restored, and returns the index up to which everything is durable. The log
+	// is compacted up to there.
 	Sync() (Index, error)
 }
 
-// PartialState is the AppliedIndex of a [DurableStateMachine] that holds a part of a snapshot. A restore that takes several
-// writes stores it as the index with its first write, and the snapshot's index with its last.
-//
-// The node restores such a state again, or stops. It never applies a command to it, even if its data directory is older than the
-// restore, or new. From a Sync that lags it means that nothing is durable.
+// PartialState is the AppliedIndex of a [DurableStateMachine] that holds a part of a snapshot. A restore stores it with
+// its first write, and the snapshot's index with its last. The node restores such a state again or stops, and never
+// applies a command to it. From Sync it means that nothing is durable.
 const PartialState Index = proto.PartialState
 
-// BackupChecker is an optional extension of [StateMachine], found by type assertion. [Node.Restore] needs it, and asks
-// it about a backup before the cluster commits to that. Package rafttest tests it.
+// BackupChecker is an optional extension of [StateMachine], which [Node.Restore] needs.
 type BackupChecker interface {
-	// CheckBackup returns an error unless the state machine would restore the state in r, for example by restoring it
-	// into a temporary instance. It must leave its own state as it is. A state that it accepts and that then cannot be
-	// restored stops every member. A DurableStateMachine returns the index in that state, and any other returns 0.
-	//
-	// It is called between two commands. An error or a panic only refuses the backup. ctx ends when the call of
-	// Node.Restore does.
+	// CheckBackup returns an error unless the state in r can be restored, and must leave its own state as it is. A
+	// state that it accepts and that then cannot be restored stops every member. A DurableStateMachine returns the
+	// index in that state, and any other returns 0. An error or a panic only refuses the backup.
 	CheckBackup(ctx context.Context, r io.Reader) (Index, error)
 }
 
-// Result is what [Node.Execute] and [Node.Propose] return for a command that was committed and applied.
+// Result is the result of a command that was committed and applied.
 type Result struct {
 	Index    Index  // the index of its entry in the log
 	Term     Term   // the term of its entry
 	Response []byte // what the state machine returned, also together with an [*ApplyError]
 
-	// Value is ApplyResult.Value from the state machine of this node, even for a forwarded command. It is never
-	// encoded. It is nil unless this node executed the command during the call. So it is nil if an earlier call in
-	// the session executed the command, or if the command reached this node inside a snapshot.
-	//
-	// In one rare case a command that is forwarded without a session loses its Value: if 65,536 later commands
-	// with the same bytes have produced values before the call returns.
+	// Value is ApplyResult.Value from this node's state machine, and is never encoded. It is nil unless this node
+	// executed the command during the call, so it is nil after a snapshot or an earlier attempt delivered the result.
+	// In rare cases it is nil for a command that was forwarded without a session.
 	Value any `json:"-" msgpack:"-"`
 }

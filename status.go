@@ -11,7 +11,7 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// Status is what a node knows about itself and its cluster at one moment. It is a copy.
+// Status is what a node knows about itself and its cluster at one moment.
 type Status struct {
 	ID            NodeID   `json:"id"`
 	Role          Role     `json:"role"`
@@ -27,42 +27,36 @@ type Status struct {
 	DurableIndex  Index    `json:"durable_index"`  // up to here the log is on this node's disk
 	Members       []Member `json:"members"`
 
-	// LeaderCommitIndex is the highest index that this node knows to be committed. Unlike CommitIndex
-	// it may lie beyond the end of this node's log. It is 0 until the node has learned it from a leader.
+	// LeaderCommitIndex is the highest index known to be committed, even beyond this node's log. It is 0 until a leader
+	// has told it.
 	LeaderCommitIndex Index `json:"leader_commit_index,omitempty"`
 
-	// Fingerprint and Founding identify the cluster, in hexadecimal. Fingerprint is a hash of the cluster's name
-	// and initial members. Founding is a random number that was drawn when the cluster was bootstrapped. Each is
-	// empty until the node knows it. Two nodes belong to different clusters if either field is set on both and
-	// differs.
+	// Fingerprint, a hash of the cluster's name and initial members, and Founding, a random number, identify the
+	// cluster. Each is empty until known. Two nodes are of different clusters if either is set on both and differs.
 	Fingerprint string `json:"fingerprint,omitempty"`
 	Founding    string `json:"founding,omitempty"`
 
-	// OtherCluster lists the nodes in Config.Peers that belong to another cluster. A leader also lists members
-	// that belong to another cluster.
+	// OtherCluster lists the nodes in Config.Peers, and on a leader the members, that belong to another cluster.
 	OtherCluster []NodeID `json:"other_cluster,omitempty"`
 
-	// LeaderSince is the time since which this node has known Leader as the leader of this term, without a break.
+	// LeaderSince is since when this node has known Leader in this term, without a break.
 	LeaderSince time.Time `json:"leader_since,omitzero"`
 
-	// LeaderContact is when this node last heard from its leader. It keeps its value when the leader is lost. On a
-	// leader it is when a majority last answered. It is zero until the first contact after the node's start.
+	// LeaderContact is when this node last heard from a leader or, on a leader, from a majority. It is zero before the
+	// first contact.
 	LeaderContact time.Time `json:"leader_contact,omitzero"`
 
-	// Asleep says that the node is on a [Host], and its group is idle. The host heartbeats then count as contact
-	// with the leader.
+	// Asleep says that the node's group on a [Host] is idle. Host heartbeats then count as contact.
 	Asleep bool `json:"asleep,omitempty"`
 
 	// ApplicationVersion is that of the node's Config.
 	ApplicationVersion string `json:"application_version,omitempty"`
 
-	// ConfigurationIndex is the index of the entry that contains Members. While CommitIndex is lower, that
-	// configuration may still be rolled back.
+	// ConfigurationIndex is the entry that contains Members. While CommitIndex is lower, it may be rolled back.
 	ConfigurationIndex Index `json:"configuration_index"`
 
-	// Joint says that the cluster is in a joint phase: a change of more than one voter has not
-	// ended, and majorities of both the old and the new voters must agree. A member that becomes a
-	// learner by the change may still count as a voter.
+	// Joint says that a change of several voters is under way, and needs majorities of both the old and the new voters.
+	// A new learner may then still count as a voter.
 	Joint bool `json:"joint,omitempty"`
 
 	Peers []PeerStatus `json:"peers,omitempty"` // on a leader: the other members, and for a while removed ones
@@ -70,49 +64,45 @@ type Status struct {
 	// Receiving is the snapshot that a leader is sending to this node, or nil.
 	Receiving *SnapshotTransfer `json:"receiving,omitempty"`
 
-	// Restoring says how much of a snapshot the state machine has read, while it restores one. Otherwise it is nil. Its Peer is empty.
+	// Restoring is the snapshot that the state machine is reading, or nil.
 	Restoring *SnapshotTransfer `json:"restoring,omitempty"`
 
-	// Backup is the progress of [Node.Backup], or nil. If several calls are running, it describes the latest. Its
-	// Peer is empty.
+	// Backup is the latest running call of [Node.Backup], or nil.
 	Backup *SnapshotTransfer `json:"backup,omitempty"`
 
-	// Scrub is the result of the last background check of the log and the snapshots, or nil if none has ended
-	// since the start.
+	// Scrub is the last scrub since the start, or nil.
 	Scrub *ScrubStatus `json:"scrub,omitempty"`
 
 	// Repairs counts how often the node has set damaged data aside since its start, see Config.Repair.
 	Repairs uint64 `json:"repairs,omitempty"`
 
-	// LastRepair is when the node last set damaged data aside.
+	// LastRepair is when it last did.
 	LastRepair time.Time `json:"last_repair,omitzero"`
 
-	// Comparison is the result of the last comparison of the members' states, or nil.
+	// Comparison is the last comparison of states, or nil.
 	Comparison *Comparison `json:"comparison,omitempty"`
 
-	// DiskFreeBytes and DiskBytes are the free space and the size of the volume of DataDir. Both are 0 with
-	// Config.Storage, or if the operating system does not report them.
+	// DiskFreeBytes and DiskBytes describe the volume of DataDir. Both are 0 if not known, as with Config.Storage.
 	DiskFreeBytes uint64 `json:"disk_free_bytes,omitempty"`
 	DiskBytes     uint64 `json:"disk_bytes,omitempty"`
 
-	// RetainedFrom is the index of the last call of [Node.RetainLog]. RetentionLost says that the member has had to drop
-	// that entry. It then retains nothing until the next call.
+	// RetainedFrom is the index of the last [Node.RetainLog]. RetentionLost says that the member has dropped that
+	// entry, and retains nothing until the next call.
 	RetainedFrom  Index `json:"retained_from,omitempty"`
 	RetentionLost bool  `json:"retention_lost,omitempty"`
 
-	// WitnessBytes is how much of Config.WitnessBytes a witness uses. It is 0 on a data member.
+	// WitnessBytes is how much of Config.WitnessBytes a witness uses.
 	WitnessBytes uint64 `json:"witness_bytes,omitempty"`
 
-	// OneCopySince is since when this node has seen [CauseOneCopy], or the zero time. Only the leader sees that a data
-	// member does not answer.
+	// OneCopySince is since when this node has seen [CauseOneCopy]. Only the leader sees that a data member is silent.
 	OneCopySince time.Time `json:"one_copy_since,omitzero"`
 
-	// Refused counts the requests of peers that this node has refused since its start: those from another cluster,
-	// for another node or for another incarnation, and malformed ones.
+	// Refused counts the refused requests since the start: malformed ones, and those for another cluster, node or
+	// incarnation.
 	Refused uint64 `json:"refused"`
 
-	// Reason says in words why there is no leader, why entries are not committed or applied, or why
-	// this node takes no part. It is empty if nothing is wrong.
+	// Reason says in words why the node has no leader, makes no progress or takes no part. It is empty if nothing is
+	// wrong.
 	Reason string `json:"reason,omitempty"`
 
 	// Causes says the same as Reason in codes, each at most once.
@@ -202,18 +192,17 @@ type SnapshotTransfer struct {
 	BytesPerSecond int64  `json:"bytes_per_second"` // the average since the start
 }
 
-// Status returns what the node knows at this moment. It waits for the event loop, which never
-// blocks.
+// Status returns a copy of what the node knows. It never waits for a disk or a peer.
 func (n *Node) Status() Status { return publicStatus(n.engine.Status()) }
 
 // ReadyOptions adjust [Status.Readiness]. The zero value suits a readiness probe.
 type ReadyOptions struct {
-	// MaxLag is how many committed entries a ready node may still have to apply. If it is 0, the limit is 10,000,
-	// and the node must also have applied everything that was committed when it started.
+	// MaxLag is how many committed entries a ready node may have yet to apply. 0 means 10,000, and that the node has
+	// applied everything that was committed when it started.
 	MaxLag uint64
 
-	// WithoutLeader leaves out the checks that need a leader: "member", "voter" and "leader". It suits
-	// nodes that serve stale reads, and is unsafe for a rolling update.
+	// WithoutLeader omits the checks "member", "voter" and "leader". It suits nodes that serve stale reads, and is
+	// unsafe for a rolling update.
 	WithoutLeader bool
 }
 
@@ -293,9 +282,8 @@ func (m *MemberStatus) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-// ClusterStatus asks all members that this node knows for their status, concurrently and over the transport. It
-// works on any member, even without a leader. The result is sorted by ID, and is empty while the node waits to be
-// added. Each member has 1 s by default (2 election timeouts) to answer, unless ctx ends earlier.
+// ClusterStatus asks all members that this node knows for their status, even without a leader. The result is sorted by
+// ID. Each member has 1 s by default (2 election timeouts) to answer.
 func (n *Node) ClusterStatus(ctx context.Context) []MemberStatus {
 	ctx, cancel := context.WithTimeout(ctx, 2*n.config.ElectionTimeout)
 	defer cancel()

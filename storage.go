@@ -5,15 +5,9 @@ import (
 	"github.com/raft/raft/internal/store"
 )
 
-// Storage keeps what a node must not forget: term, vote and log. A Storage serves one node at a
-// time. An error of any method, except [ErrCompacted], stops the node with that error. The node
-// never repeats a call that failed.
-//
-// The node calls Load first. After that it calls Save from one goroutine and Entries from several
-// others, also while Save runs. Arguments and results are immutable: neither side changes them
-// later.
-//
-// [CheckStorage] checks an implementation.
+// Storage keeps the term, vote and log of one node, in place of Config.DataDir. Any error except [ErrCompacted] stops
+// the node. The node calls Load first, then Save from one goroutine and Entries from several others at the same time.
+// Neither side changes arguments or results. [CheckStorage] checks an implementation.
 type Storage interface {
 	// Load returns what was saved, or the zero value if nothing was.
 	Load() (StorageState, error)
@@ -21,107 +15,85 @@ type Storage interface {
 	// Save makes a batch durable before it returns, all of it or nothing.
 	Save(batch SaveBatch) error
 
-	// Entries returns entries from first up to last, in order. It returns at least one, and at most
-	// as many as fit into maxBytes, counted like Entries.Size. The error matches [ErrCompacted]
-	// if first was compacted. An empty range, or one that exceeds what was saved, is also an error.
+	// Entries returns entries from first up to last: at least one, and at most maxBytes by Entries.Size. The error
+	// matches [ErrCompacted] if first was compacted. An empty or unsaved range is an error too.
 	Entries(first, last Index, maxBytes int) (Entries, error)
 
-	// Snapshots returns the store in which the node keeps snapshots. It is always the same one,
-	// made by [NewSnapshotStore] or [NewMemorySnapshotStore].
+	// Snapshots always returns the same store, from [NewSnapshotStore] or [NewMemorySnapshotStore].
 	Snapshots() *SnapshotStore
 }
 
-// StorageState is what a Storage keeps. It has the indexes and terms of the entries, but not their data.
+// StorageState is what a [Storage] keeps, without the data of the entries.
 //
 // Its fields are:
 //
-//	HardState HardState   // the last hard state saved
-//	Commit    Index       // the last commit index saved; at most Last
+//	HardState HardState
+//	Commit    Index       // at most Last
 //	Compacted EntryID     // the entry before the first one kept; zero if all are kept
-//	Last      Index       // the last entry; Compacted.Index if none is kept
-//	Terms     []TermStart // where each term of the kept entries starts, in order
+//	Last      Index       // Compacted.Index if none is kept
+//	Terms     []TermStart // of the kept entries, in order
 type StorageState = proto.StorageState
 
-// TermStart says that the entries from First on are of Term, up to the First of the next TermStart.
+// TermStart names the first kept entry of a term, in a [StorageState].
 //
 // Its fields are:
 //
-//	First Index // the index of the first kept entry of the term
-//	Term  Term  // the term of that entry
+//	First Index
+//	Term  Term
 type TermStart = proto.TermStart
 
-// SaveBatch is what one Save makes durable. Its fields take effect in the order below. A batch that is
-// inconsistent with the log is an error and changes nothing.
+// SaveBatch is what one [Storage.Save] makes durable. Its fields take effect in the order below. A batch that is
+// inconsistent with the log is an error, and changes nothing.
 //
 // Its fields are:
 //
-//	// HardState replaces the saved hard state, unless it is nil.
+//	// HardState replaces the saved one, unless it is nil.
 //	HardState *HardState
 //
-//	// Compacted is the entry after which the log starts from then on. The entries up to and including it are
-//	// removed, and the commit index rises to at least its index. If Compacted is zero, or not above the previous
-//	// Compacted, nothing is compacted.
-//	//
-//	// If the log has no entry with this index and term, a snapshot is replacing the log, and all entries are
-//	// removed. This happens if the log ends earlier, or has a different entry at that index. Such an entry was
-//	// never committed.
+//	// Compacted, if it is above the previous one, removes the entries up to and including it, and raises the commit
+//	// index to it. If the log has no entry with this index and term, all entries are removed.
 //	Compacted EntryID
 //
-//	// Entries replace all entries of the log from Entries.First() on. The replaced entries were never committed.
-//	// First is at most one above the last entry. So if a snapshot has just replaced the log, Entries start right
-//	// after Compacted. If Entries is empty, the log is unchanged.
+//	// Entries, unless empty, replace all entries from Entries.First() on. That index is at most one above the last
+//	// entry, or right after Compacted if the log is empty.
 //	Entries Entries
 //
-//	// Commit is an index known to be committed. The saved commit index never falls, and never exceeds the last
-//	// entry.
+//	// Commit is known to be committed. The saved commit index never falls, and never exceeds the last entry.
 //	Commit Index
 type SaveBatch = proto.SaveBatch
 
-// HardState holds the term and vote of a node (thesis §3.8), and the identities of its storage, its cluster and
-// the other members. It is always saved as a whole.
+// HardState holds the term and vote of a node (thesis §3.8), and its identities. A [Storage] saves it as a whole, and
+// should keep every field: [Node.Found], for one, is unsafe without Learned.
 //
 // Its fields are:
 //
-//	ID          NodeID    // the node that owns the storage
-//	Term        Term      // the latest term that the node has seen
-//	VotedFor    NodeID    // the candidate that it voted for in Term; empty if none
-//	Incarnation uint64    // the random number that identifies this storage; never 0 once something was saved
-//	Fingerprint [16]byte  // the fingerprint of the cluster, see Header
-//	Contacts    []Contact // the incarnations of other members, if the log lacks them
-//	Joined      bool      // the storage was first used by a node that waited to be added, see Config.Join
-//
-//	// A Storage may lose the next two fields. Without Removed the node waits
-//	// for a leader. Without VotedDisk it refuses a second request for the same vote.
-//	Removed   bool   // the node has learned that this storage belongs to no member
-//	VotedDisk uint64 // the incarnation of VotedFor
-//
-//	// Learned holds other facts that the node has learned, such as which cluster it has met, in an encoding of
-//	// this package. If a Storage loses Learned, the node forgets these facts when it restarts. [Node.Found] is
-//	// safe only with a Storage that keeps Learned.
-//	Learned []byte
-//
-//	// Configurations ends with the configuration in force. Before it come earlier configurations that entries or
-//	// snapshots of this storage may still need, so that the log need not be searched for them. A configuration
-//	// whose entry the log does not hold is not in force.
+//	ID             NodeID
+//	Term           Term
+//	VotedFor       NodeID
+//	Incarnation    uint64
+//	Fingerprint    [16]byte
+//	Contacts       []Contact
+//	Joined         bool
+//	Removed        bool
+//	VotedDisk      uint64
+//	Learned        []byte
 //	Configurations []ConfigurationEntry
 type HardState = proto.HardState
 
-// Contact names a member and its incarnation. Messages use it to list members. In a [HardState], only
-// clusters that version 0.1.0 bootstrapped need it. In other clusters the configurations record
-// the incarnations.
+// Contact names a member and its incarnation, in a [HardState].
 //
 // Its fields are:
 //
-//	ID          NodeID // the member
-//	Incarnation uint64 // the random number that identifies the member's storage
+//	ID          NodeID
+//	Incarnation uint64
 type Contact = proto.Contact
 
-// ConfigurationEntry is an entry of kind [EntryConfiguration].
+// ConfigurationEntry is an encoded configuration, in a [HardState].
 //
 // Its fields are:
 //
-//	Index Index  // the index of the entry in the log
-//	Data  []byte // the data of the entry: the configuration, in an encoding of this package
+//	Index Index
+//	Data  []byte
 type ConfigurationEntry = proto.ConfigurationEntry
 
 // MemoryStorage is a [Storage] in memory, for tests and for clusters whose data may vanish with their processes. A new
@@ -147,16 +119,9 @@ func (s *MemoryStorage) Entries(first, last Index, maxBytes int) (Entries, error
 // Snapshots returns a store that is in memory too.
 func (s *MemoryStorage) Snapshots() *SnapshotStore { return s.inner.Snapshots() }
 
-// CheckStorage checks an implementation of [Storage]. Call it in a test. It saves, reads, replaces and compacts
-// entries, and checks the contents after each step and again after a restart.
-//
-// open returns the storage as a starting node would find it. The first call must return an empty storage. Before
-// CheckStorage calls open again, it stops using the previous storage, and closes it if it has a method Close()
-// error.
-//
-// The error lists every problem: the step, the expected result and the actual one. CheckStorage
-// does not find what only a crash shows: whether everything is on disk when Save returns, and
-// whether an interrupted Save leaves nothing or everything.
+// CheckStorage checks an implementation of [Storage] in a test, and returns every problem. open returns the storage as
+// a starting node would find it, empty at the first call. Before it calls open again, CheckStorage closes the previous
+// storage if that has a method Close() error. It cannot check whether Save is durable and atomic in a crash.
 func CheckStorage(open func() (Storage, error)) error {
 	return store.CheckStorage(func() (store.Storage, error) { return open() })
 }

@@ -27,13 +27,10 @@ type tuning struct {
 	current *Config    // never changed, only replaced
 }
 
-// Tune changes settings of this node, while it runs or before: SnapshotEntries, SnapshotBytes, TrailingEntries,
-// SnapshotRate and ScrubRate. change gets a copy of the current Config, with its defaults filled in, and must not
-// call Tune. A field that change sets to zero gets its default again. The settings last until the node stops. On a
-// [Host] the two rates belong to the host, and cannot change.
-//
-// If change sets any other field or an invalid value, the error matches [ErrConfig] and nothing changes. If the
-// node has stopped, the error matches [ErrStopped].
+// Tune changes SnapshotEntries, SnapshotBytes, TrailingEntries, SnapshotRate and ScrubRate until the node stops. On a
+// [Host] the two rates cannot change. change gets a copy of the current Config with its defaults, and must not call
+// Tune. A zero restores a default. If change sets another field or an invalid value, the error matches [ErrConfig] and
+// nothing changes.
 func (n *Node) Tune(change func(*Config)) error {
 	if change == nil {
 		return fmt.Errorf("%w of node %q: Tune was given no function", ErrConfig, n.config.ID)
