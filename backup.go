@@ -14,7 +14,7 @@ import (
 // Backup writes a consistent copy of the state and the sessions to w, for [RestoreBackup] or [Node.Restore], and
 // returns the last index that it covers. The copy has at least what this node had applied before the call. Backup works
 // even without a leader, and on a diverged member. To rule out an old or diverged state, call [Node.ReadIndex] first.
-// It waits if nothing is applied yet, or while a [DurableStateMachine] is streamed to a follower.
+// Backup waits if nothing is applied yet, or while a [DurableStateMachine] is streamed to a follower.
 //
 // A slow w does not block the node. Beyond 16 MiB the data waits in a temporary file, and Backup fails if that needs
 // the disk space of the log. A second backup that needs the file fails with [ErrOverloaded] after five seconds. Backup
@@ -34,8 +34,9 @@ func (n *Node) Backup(ctx context.Context, w io.Writer) (Index, error) {
 //
 // An error that matches [ErrNotAccepted] means that the state has not changed. It also matches the cause:
 // [ErrNotLeader], [ErrCorrupt], [ErrChangeInProgress], [ErrDiskFull], the error of the state machine or of ctx, or
-// [ErrUnsupported]. That last one means that the state machine is no [BackupChecker], or that not all members have
-// reported the same Config.ApplicationVersion. Any other error is an [*OutcomeUnknownError], for [Node.Resolve].
+// [ErrUnsupported]. That last one means that the state machine is no [BackupChecker], that the cluster has a witness,
+// or that not all members have reported the same Config.ApplicationVersion. Any other error is an
+// [*OutcomeUnknownError], for [Node.Resolve].
 func (n *Node) Restore(ctx context.Context, backup io.Reader) (Index, error) {
 	ctx, release := n.engine.OutlastJobs(ctx)
 	defer release()

@@ -122,9 +122,9 @@ type Config struct {
 	// that is less.
 	HeartbeatInterval time.Duration
 
-	// ElectionTimeout is how long a node waits for a leader before it campaigns, at least; it waits less than twice as
-	// long. A leader that hears from no majority for this time steps down. At least 3 heartbeat intervals. Default 500
-	// ms, or that minimum if it is more.
+	// ElectionTimeout is how long a node waits for a leader before it campaigns. Each wait is random, from once to
+	// twice this time. A leader that hears from no majority for this time steps down. At least 3 heartbeat intervals.
+	// Default 500 ms, or that minimum if it is more.
 	ElectionTimeout time.Duration
 
 	// ApplyErrors lists the sentinel errors of the state machine, so that errors.Is finds them in an [*ApplyError]. Any

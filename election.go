@@ -98,13 +98,13 @@ type VoteRefusal = proto.VoteRefusal
 
 // The reasons for a refusal.
 const (
-	RefusalNone       VoteRefusal = proto.RefusalNone       // granted, or no reason given
-	RefusalStaleTerm  VoteRefusal = proto.RefusalStaleTerm  // the responder is in a later term
-	RefusalHasLeader  VoteRefusal = proto.RefusalHasLeader  // the responder hears from a leader (§4.2.3)
-	RefusalVoted      VoteRefusal = proto.RefusalVoted      // the responder voted for another candidate in this term
-	RefusalLongerLog  VoteRefusal = proto.RefusalLongerLog  // the responder's log is more up-to-date (§3.6.1)
-	RefusalRestarted  VoteRefusal = proto.RefusalRestarted  // the responder restarted less than an election timeout ago
-	RefusalInstalling VoteRefusal = proto.RefusalInstalling // a snapshot is replacing the responder's log
+	RefusalNone       VoteRefusal = proto.RefusalNone
+	RefusalStaleTerm  VoteRefusal = proto.RefusalStaleTerm
+	RefusalHasLeader  VoteRefusal = proto.RefusalHasLeader
+	RefusalVoted      VoteRefusal = proto.RefusalVoted
+	RefusalLongerLog  VoteRefusal = proto.RefusalLongerLog
+	RefusalRestarted  VoteRefusal = proto.RefusalRestarted
+	RefusalInstalling VoteRefusal = proto.RefusalInstalling
 )
 
 // Heartbeat is a message for transports. It tells a follower that its leader is alive.

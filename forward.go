@@ -9,5 +9,6 @@ import (
 
 // HandleForward implements [Handler].
 func (n *Node) HandleForward(ctx context.Context, request *ForwardRequest) (*ForwardResponse, error) {
+	// A call is never forwarded a second time.
 	return n.replica.HandleForward(ctx, request, func() ([]byte, error) { return json.Marshal(n.Status()) })
 }

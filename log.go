@@ -12,22 +12,15 @@ type EntryKind = proto.EntryKind
 
 // The kinds of entries.
 const (
-	EntryNoop          EntryKind = proto.EntryNoop          // appended by each new leader (thesis §6.4), for a comparison of states, or for a witness
-	EntryCommand       EntryKind = proto.EntryCommand       // for the state machine
-	EntryConfiguration EntryKind = proto.EntryConfiguration // the members (ch. 4)
-
-	EntryOpenSession    EntryKind = proto.EntryOpenSession    // opens a client's session (§6.3)
-	EntrySessionCommand EntryKind = proto.EntrySessionCommand // a command in a session, which is executed once
-	EntryCloseSession   EntryKind = proto.EntryCloseSession
-
-	// EntryWideConfiguration is an EntryConfiguration in which a member's ID has a colon or brackets.
-	EntryWideConfiguration EntryKind = proto.EntryWideConfiguration
-
-	// EntryRestorePiece holds a piece of the state that [Node.Restore] has been given.
-	EntryRestorePiece EntryKind = proto.EntryRestorePiece
-
-	// EntryWitnessConfiguration is an EntryConfiguration with a witness.
-	EntryWitnessConfiguration EntryKind = proto.EntryWitnessConfiguration
+	EntryNoop                 EntryKind = proto.EntryNoop          // for the library itself
+	EntryCommand              EntryKind = proto.EntryCommand       // for the state machine
+	EntryConfiguration        EntryKind = proto.EntryConfiguration // the members
+	EntryOpenSession          EntryKind = proto.EntryOpenSession
+	EntrySessionCommand       EntryKind = proto.EntrySessionCommand // a command in a session
+	EntryCloseSession         EntryKind = proto.EntryCloseSession
+	EntryWideConfiguration    EntryKind = proto.EntryWideConfiguration    // the members, if an ID has a colon or brackets
+	EntryRestorePiece         EntryKind = proto.EntryRestorePiece         // a piece of the state for Node.Restore
+	EntryWitnessConfiguration EntryKind = proto.EntryWitnessConfiguration // the members, with a witness
 )
 
 // LogEntry is one entry of the log.

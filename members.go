@@ -49,7 +49,7 @@ type ChangeKind = proto.ChangeKind
 
 // The kinds of changes.
 const (
-	ChangeAdd    ChangeKind = proto.ChangeAdd    // adds a new member
+	ChangeAdd    ChangeKind = proto.ChangeAdd
 	ChangeUpdate ChangeKind = proto.ChangeUpdate // replaces a member by the given one: promotes it, demotes it, or changes its address
 	ChangeRemove ChangeKind = proto.ChangeRemove // removes a member; only the ID of Member counts
 )
@@ -78,15 +78,15 @@ func (n *Node) Found(ctx context.Context, members ...Member) error {
 	return err
 }
 
-// AddVoter is [Node.EnsureMember] for a new voter, with all or nothing as its outcome. Call it on the leader. The node
-// must be running with Config.Join. It starts as a learner, and AddVoter returns once it has caught up and is promoted
-// (thesis §4.2.1). The Role of member is ignored. An existing learner at this address is promoted, and for an existing
-// voter the call does nothing.
+// AddVoter is [Node.EnsureMember] for a new voter, but removes it again if it cannot be promoted. Call it on the
+// leader. The node must be running with Config.Join. It starts as a learner, and AddVoter returns once it has caught up
+// and is promoted (thesis §4.2.1). The Role of member is ignored. An existing learner at this address is promoted, and
+// for an existing voter the call does nothing.
 //
 // If the node cannot keep up, or is silent for 5 s by default (10 election timeouts), the error matches
-// [ErrCannotFollow]. A new member is then removed again. It is also removed if ctx ends, which may delay the return by
-// the same time. A forwarded call notices only the deadline of ctx, not its cancellation. After an
-// [*OutcomeUnknownError] the next leader promotes or removes the learner.
+// [ErrCannotFollow]. A new member is also removed if ctx ends, which may delay the return by the same time. A forwarded
+// call notices only the deadline of ctx, not its cancellation. After an [*OutcomeUnknownError] the next leader promotes
+// or removes the learner.
 //
 // The error matches [ErrMemberExists] if the member has another address, [ErrOtherDisk] if it has lost its data, and
 // [ErrWrongCluster] if it belongs to another cluster. It matches [ErrUnknownMember] or [ErrInvalidChange] if another

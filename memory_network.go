@@ -61,6 +61,7 @@ func (n *MemoryNetwork) Drop(from, to NodeID, probability float64) {
 
 // Duplicate makes the link deliver requests twice with the given probability, except for a [ForwardRequest].
 func (n *MemoryNetwork) Duplicate(from, to NodeID, probability float64) {
+	// A second ForwardRequest would put its command into the log twice, and a second response would be discarded.
 	mustBeProbability(probability)
 	n.set("duplicate", from, to, func(f *faultnet.Faults) { f.Duplicate = probability })
 }

@@ -27,7 +27,7 @@
 //   - A call that waits ends at the latest with its context or with the node.
 //   - A node stops at the first failed write of its votes or its log.
 //   - Damaged data is refused with a [*CorruptError] and left unchanged, unless Config.Repair lets the cluster replace
-//     it.
+//     it. A running node first saves its state, and keeps running if that may be the last good copy.
 //
 // These guarantees hold if nodes fail only by stopping, and restart with everything that they had synced. Never start a
 // node on an older copy of its data. Safety does not depend on clocks, except with Config.LeaseReads. Progress needs a

@@ -49,8 +49,8 @@ type BatchStateMachine interface {
 	ApplyBatch(commands []Command, results []ApplyResult)
 }
 
-// TransactionalStateMachine is an optional extension of [StateMachine] whose own storage can fail. The node calls it
-// instead of Apply and ApplyBatch.
+// TransactionalStateMachine is an optional extension of [StateMachine] whose own storage can fail. The node calls
+// ApplyTransaction instead of Apply and ApplyBatch.
 type TransactionalStateMachine interface {
 	// ApplyTransaction is like [BatchStateMachine.ApplyBatch], but applies all commands or none. An error means none:
 	// the node stops, and applies them again after its next start.
@@ -243,12 +243,12 @@ type BackupChecker interface {
 
 // Result is the result of a command that was committed and applied.
 type Result struct {
-	Index    Index  // the index of its entry in the log
-	Term     Term   // the term of its entry
+	Index    Index // of its entry
+	Term     Term
 	Response []byte // what the state machine returned, also together with an [*ApplyError]
 
 	// Value is ApplyResult.Value from this node's state machine, and is never encoded. It is nil unless this node
-	// executed the command during the call, so it is nil after a snapshot or an earlier attempt delivered the result.
-	// In rare cases it is nil for a command that was forwarded without a session.
+	// executed the command during the call, so it is nil if an earlier call executed the command, or if the command
+	// arrived inside a snapshot. In rare cases it is nil for a command that was forwarded without a session.
 	Value any `json:"-" msgpack:"-"`
 }

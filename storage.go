@@ -15,8 +15,9 @@ type Storage interface {
 	// Save makes a batch durable before it returns, all of it or nothing.
 	Save(batch SaveBatch) error
 
-	// Entries returns entries from first up to last: at least one, and at most maxBytes by Entries.Size. The error
-	// matches [ErrCompacted] if first was compacted. An empty or unsaved range is an error too.
+	// Entries returns entries from first up to last: at least one, and further ones only within maxBytes, as
+	// Entries.Size counts. The error matches [ErrCompacted] if first was compacted. An empty or unsaved range is an
+	// error too.
 	Entries(first, last Index, maxBytes int) (Entries, error)
 
 	// Snapshots always returns the same store, from [NewSnapshotStore] or [NewMemorySnapshotStore].

@@ -109,6 +109,7 @@ func WithListenAddress(address string) TCPOption {
 // the transport does the TLS. A connection counts as loopback if its RemoteAddr is on loopback or is no IP address, so
 // a local proxy lets its clients in. To share a port, route connections that begin with the byte 0x8c, or 0x16 for TLS.
 func WithListener(listener net.Listener) TCPOption {
+	// If Close does not end its Accept within a second, the goroutine that calls Accept outlives the node.
 	return func(o *tcpOptions) { o.Listener = listener }
 }
 

@@ -43,8 +43,8 @@ type Local struct {
 	ID          NodeID
 	Address     string
 	Cluster     string
-	Fingerprint [16]byte    // of the cluster, see [Header]
-	Incarnation uint64      // of this node's storage, see [Header]
+	Fingerprint [16]byte // of the cluster
+	Incarnation uint64
 	Logger      *zap.Logger // never nil, and never blocks; it encodes fields later, so they must not change
 }
 
@@ -57,6 +57,7 @@ type Handler interface {
 	HandleAppend(ctx context.Context, request *AppendEntries) (*AppendResponse, error)
 	HandleSnapshot(ctx context.Context, request *InstallSnapshot) (*SnapshotResponse, error)
 	HandleTimeoutNow(ctx context.Context, request *TimeoutNow) (*TimeoutNowResponse, error)
+	// HandleForward returns an error only if nothing was accepted.
 	HandleForward(ctx context.Context, request *ForwardRequest) (*ForwardResponse, error)
 
 	// BeginAppend is HandleAppend without waiting, in the order of its calls. It calls respond exactly once, from any
@@ -109,15 +110,15 @@ const (
 	ForwardEnsureMember   ForwardKind = proto.ForwardEnsureMember
 	ForwardJoin           ForwardKind = proto.ForwardJoin
 	ForwardRepair         ForwardKind = proto.ForwardRepair
-	ForwardChecksum       ForwardKind = proto.ForwardChecksum // to any member
-	ForwardStatus         ForwardKind = proto.ForwardStatus   // to any member
-	ForwardFound          ForwardKind = proto.ForwardFound    // to a node that waits to be bootstrapped, see Node.Found
-	ForwardPulse          ForwardKind = proto.ForwardPulse    // a host heartbeat, from host to host; as urgent as a Heartbeat
-	ForwardProbe          ForwardKind = proto.ForwardProbe    // a test of the link to any member or host; as urgent as a Heartbeat
+	ForwardChecksum       ForwardKind = proto.ForwardChecksum
+	ForwardStatus         ForwardKind = proto.ForwardStatus
+	ForwardFound          ForwardKind = proto.ForwardFound
+	ForwardPulse          ForwardKind = proto.ForwardPulse
+	ForwardProbe          ForwardKind = proto.ForwardProbe
 	ForwardReplaceMember  ForwardKind = proto.ForwardReplaceMember
-	ForwardRoster         ForwardKind = proto.ForwardRoster   // a list of groups, from host to host
-	ForwardCommands       ForwardKind = proto.ForwardCommands // several commands, with or without sessions
-	ForwardOutcomes       ForwardKind = proto.ForwardOutcomes // from the leader: outcomes of those that do not fit into its response
+	ForwardRoster         ForwardKind = proto.ForwardRoster
+	ForwardCommands       ForwardKind = proto.ForwardCommands
+	ForwardOutcomes       ForwardKind = proto.ForwardOutcomes
 )
 
 // adaptTransport returns a transport in the form in which a node or a host uses it.

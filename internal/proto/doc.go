@@ -1,9 +1,10 @@
 // Package raft, which is imported as proto, holds the values that all layers share, and their bytes on
 // the wire and on disk: ids, log entries, messages, configurations and errors. It decides nothing.
 //
-// The public package has an alias for each of these types that users see, and documents it. Such a type
-// must gain no exported field or method, so helpers are functions. The two packages have the same name
-// so that %T prints these types as users write them, for example raft.Heartbeat.
+// The public package mirrors the structs that applications use, such as Member and Status, and documents them. It has
+// aliases for the scalars, the errors, and the types of transports and storages. An aliased type must gain no exported
+// field or method, so helpers are functions. The two packages have the same name so that %T prints these types as users
+// write them, for example raft.Heartbeat.
 //
 //   - Log: ids.go, entry.go, entries.go, term_starts.go, history.go, gap.go, restore.go.
 //   - Messages: messages.go, checked by peer_request.go, and encoded by codec.go, checksum.go and marshalers.go.

@@ -65,30 +65,35 @@ func (h *HardState) fields(c *codec) {
 }
 
 // HardState holds the promises of a node (thesis §3.8).
-// The root package documents its fields.
 type HardState struct {
-	ID             NodeID
-	Term           Term
-	VotedFor       NodeID
-	Incarnation    uint64
-	Fingerprint    [16]byte
-	Contacts       []Contact
-	Joined         bool
-	Removed        bool
-	VotedDisk      uint64
-	Learned        []byte
+	ID          NodeID    // the node that owns the storage
+	Term        Term      // the latest term that the node has seen
+	VotedFor    NodeID    // the candidate that it voted for in Term; empty if none
+	Incarnation uint64    // the random number that identifies this storage; never 0 once something was saved
+	Fingerprint [16]byte  // of the cluster, see Header
+	Contacts    []Contact // the incarnations of other members; only clusters that version 0.1.0 bootstrapped need them
+	Joined      bool      // the storage was first used by a node that waited to be added
+
+	// A Storage may lose the next two fields. Without Removed the node waits for a leader. Without VotedDisk it refuses a
+	// second request for the same vote.
+	Removed   bool   // the node has learned that this storage belongs to no member
+	VotedDisk uint64 // the incarnation of VotedFor
+
+	// Learned holds other facts, such as which cluster the node has met. Node.Found is safe only if a Storage keeps it.
+	Learned []byte
+
+	// Configurations ends with the configuration in force. Before it come those that entries or snapshots of this storage
+	// may still need, so that the log need not be searched. A configuration whose entry the log does not hold is not in force.
 	Configurations []ConfigurationEntry
 }
 
 // Contact names the incarnation of a member.
-// The root package documents its fields.
 type Contact struct {
 	ID          NodeID
 	Incarnation uint64
 }
 
 // ConfigurationEntry is an entry of kind [EntryConfiguration].
-// The root package documents its fields.
 type ConfigurationEntry struct {
 	Index Index
 	Data  []byte

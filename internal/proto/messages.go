@@ -4,15 +4,22 @@ import (
 	"math"
 )
 
-// Header opens every request.
-// The root package documents its fields.
+// Header opens every request. The receiving node checks it.
 type Header struct {
+	// Fingerprint identifies the cluster. It is the first bytes of a SHA-256 hash of the cluster's name and first
+	// configuration, or random once the cluster was recovered.
 	Fingerprint [16]byte
-	Group       uint64
+
+	Group       uint64 // the GroupID by which a host routes the request; 0 without a host
 	From, To    NodeID
-	Incarnation uint64 // of the sender
-	Disk        uint64 // the incarnation that the sender expects of the receiver
-	Founding    uint64
+	Incarnation uint64 // of the sender; 0 if not stated
+
+	// Disk is the incarnation that the sender's configuration records for the receiver, or one of the values below. Only
+	// that incarnation handles the request.
+	Disk uint64
+
+	// Founding is the random number that the cluster drew when it was bootstrapped, or 0 if it is not known.
+	Founding uint64
 }
 
 // Values of Header.Disk that name no incarnation. Incarnations are odd.
@@ -31,7 +38,7 @@ func IncarnationsDiffer(named, incarnation uint64) bool {
 }
 
 // VoteRequest asks for a vote (thesis §3.4). With PreVote it asks whether a vote would be granted
-// (§9.6). The candidate is Header.From.
+// (§9.6). The candidate is Header.From. A leader also sends a pre-vote to ask a node for its incarnation, before it adds that node.
 type VoteRequest struct {
 	Header
 	Term         Term // the candidate's term; in a pre-vote the one that it would campaign in
@@ -178,7 +185,8 @@ type Heartbeat struct {
 	Contacts []Contact
 	// Configuration is the index of the leader's configuration.
 	Configuration Index
-	// Match is the last entry that the leader has counted as acknowledged by this incarnation.
+	// Match is the last entry that the leader has counted as acknowledged by this incarnation. A receiver whose log ends
+	// earlier runs on an older copy of its data.
 	Match Index
 	// NoLease says that the leader uses no lease in this term, so the receiver promises it no quiet time.
 	NoLease bool
@@ -246,7 +254,7 @@ type HeartbeatResponse struct {
 	Term        Term
 	Round       uint64 // echo
 	Incarnation uint64
-	Quiet       uint64 // nanoseconds for which the responder refuses votes after a heartbeat, at least
+	Quiet       uint64 // nanoseconds for which the responder refuses votes after a heartbeat, at least; 0 with NoLease
 	Address     string // where the responder listens
 
 	// LastKind is the last kind of entries that the responder understands.
@@ -456,7 +464,7 @@ func (m *InstallSnapshot) UnmarshalBinary(data []byte) error {
 type SnapshotResponse struct {
 	Term        Term
 	Next        uint64 // the offset that the responder wants next
-	Match       Index  // up to here the responder's log is known to equal the leader's
+	Match       Index  // up to here its log is committed and durable, or 0; LastIndex once it has all that the snapshot covers
 	Incarnation uint64
 }
 
@@ -487,8 +495,8 @@ type TimeoutNow struct {
 	Term  Term
 	Named bool // a caller has named the receiver, so it keeps leadership although it has entries to apply
 
-	HasFailed  bool  // the leader hands over because it serves badly
-	LeaderLast Index // where the leader's log ends; version 0.4.0 sends none
+	HasFailed  bool  // the leader hands over because it serves badly, so it should not get the leadership back soon
+	LeaderLast Index // where the leader's log ends; a receiver with later entries ignores the request; version 0.4.0 sends none
 }
 
 func (m *TimeoutNow) fields(c *codec) {
@@ -563,12 +571,12 @@ const (
 	ForwardChecksum       ForwardKind = 13 // to any member
 	ForwardStatus         ForwardKind = 14 // to any member
 	ForwardFound          ForwardKind = 15 // to a node that waits
-	ForwardPulse          ForwardKind = 16 // from host to host
-	ForwardProbe          ForwardKind = 17 // to any member, or from host to host
+	ForwardPulse          ForwardKind = 16 // a host heartbeat, from host to host
+	ForwardProbe          ForwardKind = 17 // a test of the link to any member, or from host to host
 	ForwardReplaceMember  ForwardKind = 18
-	ForwardRoster         ForwardKind = 19 // from host to host
-	ForwardCommands       ForwardKind = 20
-	ForwardOutcomes       ForwardKind = 21 // from the leader
+	ForwardRoster         ForwardKind = 19 // a list of groups, from host to host
+	ForwardCommands       ForwardKind = 20 // several commands, with or without sessions
+	ForwardOutcomes       ForwardKind = 21 // from the leader: outcomes of those that do not fit into its response
 )
 
 // ForwardRequest is a call that a node forwards to its leader. A request is never sent twice. Calls that
@@ -576,7 +584,7 @@ const (
 type ForwardRequest struct {
 	Header
 	Kind    ForwardKind
-	Payload []byte
+	Payload []byte // the command for ForwardPropose, and otherwise the encoded arguments
 
 	SenderTerm Term // with ForwardReadIndex: the sender's term after all its reads had begun; 0: not sent
 
@@ -611,12 +619,12 @@ func (m *ForwardRequest) UnmarshalBinary(data []byte) error {
 // ForwardResponse answers a ForwardRequest.
 type ForwardResponse struct {
 	Code    ErrorCode // CodeOK, or the class of the error
-	Index   Index
-	Term    Term
-	Leader  NodeID // the leader that the responder knows
-	Address string // and where it listens
-	Message string // the error in words
-	Payload []byte
+	Index   Index     // that the call returns, or that its error names; 0 if there is none
+	Term    Term      // likewise
+	Leader  NodeID    // with CodeNotLeader: the leader that the responder knows
+	Address string    // and where it listens
+	Message string    // the error in words
+	Payload []byte    // the state machine's response, or the encoded answer to another call
 
 	Wrapped []string // with CodeApply: the texts of those in Config.ApplyErrors that the error wraps
 

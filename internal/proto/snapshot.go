@@ -9,11 +9,10 @@ import (
 )
 
 // SnapshotMetadata describes what a snapshot covers.
-// The root package documents its fields.
 type SnapshotMetadata struct {
-	EntryID
-	Configuration ConfigurationEntry
-	Sessions      []byte
+	EntryID                          // the last entry that the snapshot covers
+	Configuration ConfigurationEntry // in force at that entry (thesis §5.1)
+	Sessions      []byte             // the client sessions at that entry (§6.3); empty if there never were any
 }
 
 // BackupTarget receives a state in place of a snapshot file.

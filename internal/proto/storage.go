@@ -35,8 +35,8 @@ func CheckStorageState(s StorageState) error {
 	return nil
 }
 
-// SaveBatch is what one Save makes durable.
-// The root package documents its fields.
+// SaveBatch is what one Save makes durable. The root package documents its fields. If the log lacks the entry Compacted, a
+// snapshot is replacing the log. Entries that a snapshot or other entries replace were never committed.
 type SaveBatch struct {
 	HardState *HardState
 	Compacted EntryID

@@ -7,7 +7,6 @@ import (
 )
 
 // TermStart says that the entries from First on are of Term, up to the First of the next TermStart.
-// The root package documents its fields.
 type TermStart struct {
 	First Index
 	Term  Term

@@ -61,7 +61,11 @@ func (s Survivor) checkRepair(fs vfs.FS, dir string) error {
 }
 
 // recoverStorage makes the change. It takes effect with the last Save: what is written before that
-// has no effect on its own.
+// has no effect on its own. That Save appends a configuration, in a random term above any that the node has seen. The
+// survivor is its only member, because the cluster must not wait for a lost member, and a new one must catch up before it counts.
+//
+// If a durable state machine has neither its checkpoint nor a snapshot, all sessions end. The node then refuses to start while
+// the state machine lacks a command of a session, because only the sessions tell whether that was executed.
 func recoverStorage(storage store.Storage, member proto.Member, draw func() uint64) (Survivor, error) {
 	c, err := survivingCore(storage)
 	if err != nil {
