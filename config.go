@@ -103,12 +103,12 @@ type Config struct {
 
 	// ApplicationVersion names the version of the state machine, in at most 256 bytes. Change it when a release
 	// computes different checksums, because only states of the same version are compared. A diverged node serves again
-	// when it starts with a new version, but sends no snapshot until it agrees with a majority.
+	// only once it agrees with a majority of its version.
 	ApplicationVersion string
 
 	// StopOnDivergence makes the node stop with [ErrDiverged] if its state differs from the majority's, and refuse to
-	// start again with the same ApplicationVersion. Otherwise a diverged node keeps running, but is not ready, hands
-	// leadership over and sends no snapshot.
+	// start again with the same ApplicationVersion. Otherwise a diverged node keeps running, but answers no read or
+	// command, hands leadership over and sends no snapshot.
 	StopOnDivergence bool
 
 	// SegmentBytes is the largest size of a log file. Disk space is reserved and freed in whole files, and a node keeps
@@ -141,9 +141,8 @@ type Config struct {
 	ForwardAll bool
 
 	// LeaseReads lets a leader answer reads without a message, for a while after a majority has answered a heartbeat.
-	// Such reads are linearizable only if all clocks stay within MaxClockDrift, no machine is suspended, and no member
-	// restarts with a shorter ElectionTimeout. Failover then always takes an ElectionTimeout. Without LeaseReads, reads
-	// depend on no clock.
+	// Such reads are linearizable only if all clocks stay within MaxClockDrift, and no machine is suspended. Failover
+	// then always takes an ElectionTimeout. Without LeaseReads, reads depend on no clock.
 	LeaseReads bool
 
 	// MaxClockDrift bounds how much faster one member's clock runs than another's, as a fraction, for LeaseReads.

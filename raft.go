@@ -10,7 +10,7 @@
 //	transport := raft.NewTCPTransport(peers, 500*time.Millisecond)
 //	node, err := raft.NewNode(config, new(counter), transport)
 //
-// [Node.Start] starts it, and [Node.Stop] stops it. On any member, [Node.Execute] runs a command and [Node.View] reads
+// [Node.Run] runs it, and [Node.Stop] stops it. On any member, [Node.Execute] runs a command and [Node.View] reads
 // the state. [Node.EnsureMember], [Node.ReplaceMember] and [Node.RemoveMember] change the members. Beyond loopback,
 // [NewTCPTransport] needs [WithKey].
 //

@@ -14,7 +14,8 @@ import (
 // value. Neither messages nor their bytes may change afterwards.
 //
 // A transport may lose or delay messages. It must never answer for a peer, and never send a request twice. A node or
-// host calls Serve once, uses the transport from several goroutines, and calls Close once.
+// host calls Serve once, uses the transport from several goroutines, and calls Close once. Calls must be independent, so that
+// no heartbeat waits behind a large append. A host makes the calls of all its groups at once.
 type Transport interface {
 	// Serve starts delivering requests to handler, and returns once the transport is listening.
 	Serve(local Local, handler Handler) error
