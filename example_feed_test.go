@@ -18,7 +18,8 @@ type position struct {
 	Term  raft.Term
 }
 
-// mirror is another system. It stores each change together with its position. Apply fails unless it is at the position after.
+// mirror is another system. It stores each change together with its position. Apply fails unless its
+// position equals the argument after.
 type mirror interface {
 	Position() position
 	Apply(after position, command raft.Command) error

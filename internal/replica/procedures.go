@@ -380,7 +380,7 @@ func (r *Replica) admit(ctx context.Context, ask proto.JoinRequest) error {
 	case r.settings.Admit == nil && ask.Current != nil:
 		return nil
 	case r.settings.Admit == nil:
-		return fmt.Errorf("%w: %s is no member, and node %s admits only members: add it (raftctl add or AddVoter), or set Config.Admit on all members",
+		return fmt.Errorf("%w: %s is no member, and node %s admits only members: add it (raftctl add or EnsureMember), or set Config.Admit on all members",
 			proto.ErrNotAccepted, ask.Member.ID, r.ID())
 	}
 	err := errors.New("Config.Admit panicked")
