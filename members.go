@@ -114,12 +114,12 @@ func (n *Node) EnsureMember(ctx context.Context, member Member) error {
 
 // ReplaceMember gives the role of old, which may be dead, to member in one change, once member has caught up. The
 // number of voters stays the same throughout. member must be running with Config.Join, or be a host, and its Role is
-// ignored. The call works on any member and may be repeated. It waits while one of the two is part of another
-// replacement.
+// ignored. The call works on any member. It may be repeated, and so returns nil if member is in the cluster and old is
+// not. It waits while one of the two is part of another replacement.
 //
 // If ctx ends once member is a learner, the error is an [*OutcomeUnknownError], and any leader completes the
 // replacement. To cancel it, remove member. After [ErrCannotFollow], old stays and a new member is removed again. The
-// error matches [ErrUnknownMember] if old is no member, [ErrMemberExists] if member is a voter or has another address,
+// error matches [ErrUnknownMember] if neither is a member, [ErrMemberExists] if member is a voter or has another address,
 // and [ErrInvalidChange] if it is a witness. [Node.ChangeMembers] lists further errors.
 func (n *Node) ReplaceMember(ctx context.Context, old NodeID, member Member) error {
 	_, err := n.replica.RunProcedure(ctx, procedure.NewReplaceMember(old, member.internalCopy(), n.replica.DeadlineOf(ctx)))

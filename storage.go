@@ -5,7 +5,7 @@ import (
 	"github.com/raft/raft/internal/store"
 )
 
-// Storage keeps the term, vote and log of one node, in place of Config.DataDir. Any error except [ErrCompacted] stops
+// Storage keeps the term, vote and log of one node at a time, in place of Config.DataDir. Any error except [ErrCompacted] stops
 // the node. The node calls Load first, then Save from one goroutine and Entries from several others at the same time.
 // Neither side changes arguments or results. [CheckStorage] checks an implementation.
 type Storage interface {

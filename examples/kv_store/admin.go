@@ -91,7 +91,7 @@ func answerIndented(w http.ResponseWriter, page any) {
 
 // change serves a call that needs a leader. It has no timeout, because a new member may take long to catch up.
 func (s *server) change(call func(*http.Request) error) handler {
-	return withoutKey(func(w http.ResponseWriter, r *http.Request) error {
+	return withoutKey(s.unlessWitness(func(w http.ResponseWriter, r *http.Request) error {
 		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 		defer cancel()
 		if _, err := s.node.WaitForLeader(ctx); err != nil {
@@ -99,8 +99,13 @@ func (s *server) change(call func(*http.Request) error) handler {
 		}
 		c := http.NewResponseController(w)
 		_, _ = c.SetReadDeadline(time.Time{}), c.SetWriteDeadline(time.Time{}) // on failure the deadlines stay
-		return answerApplied(w, call(r))
-	})
+		if err := call(r); err != nil {
+			return err
+		}
+		status, _ := s.currentStatus(r.Context()) // a node that has removed itself reads nothing
+		answer(w, http.StatusOK, body{Outcome: applied, Index: status.ConfigurationIndex})
+		return nil
+	}))
 }
 
 // addMember adds a member, promotes a learner, replaces a member, or updates the HTTP address and the priority of one.
@@ -109,29 +114,60 @@ func (s *server) addMember(r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	role := map[string]raft.MemberRole{"voter": raft.Voter, "learner": raft.Learner}[cmp.Or(query.Get("role"), "voter")]
-	priority, err := strconv.ParseUint(cmp.Or(query.Get("priority"), "0"), 10, 8)
+	if !query.Has("role") {
+		query.Set("role", "voter")
+	}
+	role := map[string]raft.MemberRole{"voter": raft.Voter, "learner": raft.Learner}[query.Get("role")]
+	var priority uint64
+	if query.Has("priority") {
+		priority, err = strconv.ParseUint(query.Get("priority"), 10, 8)
+	}
 	m := raft.Member{ID: raft.NodeID(query.Get("id")), Address: query.Get("raft"), Role: role, Priority: uint8(priority), Metadata: []byte(query.Get("http"))}
 	switch replaced := raft.NodeID(query.Get("replace")); {
 	case m.ID == "" || !isAddress(m.Address) || !isAddress(query.Get("http")) || role == 0 || err != nil:
 		return refuse(http.StatusBadRequest, "want id=ID&raft=HOST:PORT&http=HOST:PORT, and optionally role=voter or learner, priority=0 to 255, replace=ID")
 	case replaced != "" && role == raft.Learner:
 		return refuse(http.StatusBadRequest, "a learner replaces nobody")
-	case replaced != "":
-		return s.node.ReplaceMember(r.Context(), replaced, m)
+	default:
+		return s.add(r.Context(), m, replaced)
 	}
-	status := s.node.Status()
-	for _, was := range status.Members {
-		switch {
-		case was.ID != m.ID:
-		case was.Address != m.Address || was.Role == raft.Voter && role == raft.Learner: // EnsureMember would move or demote it
-			return refuse(http.StatusConflict, "%s is a %s at %s", was.ID, was.Role, was.Address)
-		case was.Role == role && was.Priority > 0 && priority == 0: // EnsureMember would keep the priority
-			_, err := s.node.ChangeMembers(r.Context(), status.ConfigurationIndex, raft.MemberChange{Kind: raft.ChangeUpdate, Member: m})
-			return err
+}
+
+// add never moves or demotes a member, as EnsureMember would. The leader refuses that in each of these calls.
+func (s *server) add(ctx context.Context, m raft.Member, replaced raft.NodeID) error {
+	status, err := s.currentStatus(ctx)
+	if err != nil {
+		return err
+	}
+	members := map[raft.NodeID]raft.Member{}
+	for _, member := range status.Members {
+		members[member.ID] = member
+	}
+	switch old, was := members[replaced], members[m.ID]; {
+	case replaced != "" && old.ID == "":
+		return refuse(http.StatusNotFound, "%v: %q", raft.ErrUnknownMember, replaced)
+	case old.Role == raft.Learner: // ReplaceMember would make m a learner too
+		if err = s.node.AddVoter(ctx, m); err == nil {
+			err = s.node.RemoveMember(ctx, replaced)
 		}
+	case replaced != "":
+		err = s.node.ReplaceMember(ctx, replaced, m)
+	case was.Address == m.Address && was.Role == m.Role:
+		_, err = s.node.ChangeMembers(ctx, status.ConfigurationIndex, raft.MemberChange{Kind: raft.ChangeUpdate, Member: m})
+	case m.Role == raft.Learner:
+		err = s.node.AddLearner(ctx, m)
+	default:
+		err = s.node.AddVoter(ctx, m)
 	}
-	return s.node.EnsureMember(r.Context(), m)
+	return err
+}
+
+// currentStatus has every committed change of the members, unless there is an error.
+func (s *server) currentStatus(ctx context.Context) (raft.Status, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	_, err := s.node.Read(ctx, raft.ReadOptions{Retry: true})
+	return s.node.Status(), err
 }
 
 // transfer refuses a body that may name the successor, because without ?to= any voter may take over.

@@ -91,14 +91,6 @@ func answerFailedWrite(w http.ResponseWriter, place raft.SessionPlace, index raf
 	}
 }
 
-// answerApplied answers if a call has succeeded, and otherwise returns its error.
-func answerApplied(w http.ResponseWriter, err error) error {
-	if err == nil {
-		answer(w, http.StatusOK, body{Outcome: applied})
-	}
-	return err
-}
-
 func answer(w http.ResponseWriter, status int, b body) {
 	w.Header().Set("Content-Type", "application/json")
 	if b.Index > 0 {

@@ -31,6 +31,12 @@ func (s *server) routes(allowRestore bool) http.Handler {
 	mux.Handle("POST /sessions", withoutKey(s.unlessWitness(s.openSession)))
 	mux.Handle("DELETE /sessions/{id}", withoutKey(s.unlessWitness(s.closeSession)))
 	s.addAdminRoutes(mux, allowRestore)
+	for _, path := range []string{"/sessions", "/sessions/{id}", "/status", "/members", "/members/{id}", "/transfer", "/snapshot"} {
+		mux.Handle(path, handler(refuseMethod))
+	}
+	mux.Handle("/", handler(func(http.ResponseWriter, *http.Request) error {
+		return refuse(http.StatusNotFound, "no such path: want /kv/{key}")
+	}))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, "/kv/") { // the mux would redirect the key "a//b" to "a/b"
 			s.unlessWitness(s.serveKey).ServeHTTP(w, r)
@@ -53,6 +59,10 @@ func (s *server) serveKey(w http.ResponseWriter, r *http.Request) error {
 		return s.write(w, r, key)
 	}
 	w.Header().Set("Allow", "GET, HEAD, PUT, POST, DELETE")
+	return refuseMethod(w, r)
+}
+
+func refuseMethod(_ http.ResponseWriter, r *http.Request) error {
 	return refuse(http.StatusMethodNotAllowed, "method %s is not served here", r.Method)
 }
 
@@ -233,7 +243,11 @@ func (s *server) closeSession(w http.ResponseWriter, r *http.Request) error {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
-	return answerApplied(w, s.node.CloseSession(ctx, raft.Index(id)))
+	err := s.node.CloseSession(ctx, raft.Index(id))
+	if err == nil {
+		answer(w, http.StatusOK, body{Outcome: applied})
+	}
+	return err
 }
 
 // withoutKey refuses an idempotency key, which a client might otherwise rely on.

@@ -23,7 +23,8 @@ func testAPI(t *testing.T, program string) {
 	c.awaitHealth()
 	c.curl.CheckRedirect = noRedirects
 	for _, test := range []func(*testing.T, *cluster){
-		testRequests, testKeysAreAnyBytes, testReadsOfEachNode, testSessions, testMisplacedKeys, testStatusAndSnapshot, testAdminHandler,
+		testRequests, testKeysAreAnyBytes, testReadsOfEachNode, testSessions, testMisplacedKeys, testStatusAndSnapshot,
+		testAdditionsGiveTheRoleThatIsAskedFor, testAdminHandler,
 	} {
 		test(t, c)
 	}
@@ -96,16 +97,18 @@ var requests = []struct {
 	{"POST", "/kv/k?add=x", "v", 400, "parameter add: strconv"},
 	{"POST", "/kv/k?if=%zz", "v", 400, "the query does not parse"},
 	{"PATCH", "/kv/k", "v", 405, "method PATCH"},
-	{"DELETE", "/status", "", 405, "Method Not Allowed\n"},
-	{"GET", "/snapshot", "", 405, "Method Not Allowed\n"},
-	{"GET", "/transfer", "", 405, "Method Not Allowed\n"},
-	{"PUT", "/members", "", 405, "Method Not Allowed\n"},
-	{"GET", "/sessions", "", 405, "Method Not Allowed\n"},
+	{"DELETE", "/status", "", 405, "is not served here"},
+	{"GET", "/snapshot", "", 405, "is not served here"},
+	{"GET", "/transfer", "", 405, "is not served here"},
+	{"PUT", "/members", "", 405, "is not served here"},
+	{"GET", "/sessions", "", 405, "is not served here"},
 	{"DELETE", "/sessions/0", "", 400, "want a number from 1 on"},
-	{"GET", "/members/a", "", 405, "Method Not Allowed\n"},
-	{"GET", "/nothing", "", 404, "404 page not found\n"},
-	{"GET", "/kv", "", 404, "404 page not found\n"},
+	{"GET", "/members/a", "", 405, "is not served here"},
+	{"GET", "/nothing", "", 404, "no such path"},
+	{"GET", "/kv", "", 404, "no such path"},
 	{"POST", "/members", "", 400, "want id=ID"},
+	{"POST", "/members?id=x&raft=127.0.0.1:1&http=127.0.0.1:2&role=", "", 400, "voter or learner"},
+	{"POST", "/members?id=x&raft=127.0.0.1:1&http=127.0.0.1:2&priority=", "", 400, "0 to 255"},
 	{"POST", "/members?raft=127.0.0.1:1&http=127.0.0.1:2", "", 400, "want id=ID"},
 	{"POST", "/members?id=x&raft=h&http=127.0.0.1:2", "", 400, "raft=HOST:PORT"},
 	{"POST", "/members?id=x&raft=127.0.0.1:1&http=:2", "", 400, "http=HOST:PORT"},
@@ -122,6 +125,21 @@ var requests = []struct {
 	{"POST", "/transfer", `{"to":"b"}`, 400, "without a body"},
 	{"POST", "/transfer?to=", "b", 400, "without a body"},
 	{"POST", "/raft/restore", "", 403, "AllowRestore"},
+}
+
+// An addition never takes a vote away, and one that replaces a learner still adds a voter.
+func testAdditionsGiveTheRoleThatIsAskedFor(t *testing.T, c *cluster) {
+	absent, d := newMember(t, "absent", ""), newMember(t, "d", c.members[0].command[0])
+	c.launch(d, "-join")
+	require.Contains(t, c.must(c.members[0], "POST", absent.addPath()+"&role=learner", "").body, `"index":`)
+	require.Equal(t, http.StatusNotFound, c.do(c.members[1], "POST", absent.addPath()+"&replace=typo", "").code)
+	c.must(c.members[1], "POST", d.addPath()+"&replace=absent", "")
+	for _, asked := range c.members {
+		require.Equal(t, http.StatusConflict, c.do(asked, "POST", d.addPath()+"&role=learner", "").code, asked.id)
+		require.Contains(t, c.voters(asked), d.id)
+		require.NotContains(t, c.must(asked, "GET", "/members", "").body, "absent")
+	}
+	c.must(c.members[2], "DELETE", "/members/d", "")
 }
 
 func testRequests(t *testing.T, c *cluster) {
