@@ -139,6 +139,7 @@ func testAdditionsGiveTheRoleThatIsAskedFor(t *testing.T, c *cluster) {
 		require.Contains(t, c.voters(asked), d.id)
 		require.NotContains(t, c.must(asked, "GET", "/members", "").body, "absent")
 	}
+	d.ExpectEnd()
 	c.must(c.members[2], "DELETE", "/members/d", "")
 }
 
