@@ -168,6 +168,11 @@ func TestTroubleshootingQuotesTheCode(t *testing.T) {
 	for _, action := range actions {
 		assert.True(t, strings.Contains(code.String(), `"`+action+`"`), "no code logs %q", action)
 	}
+	errors := captures(`(?m)^\| (?:\S+, )?"([^"]+)" \|`, advice)
+	require.NotEmpty(t, errors)
+	for _, text := range errors {
+		assert.True(t, strings.Contains(code.String(), text), "no error says %q", text)
+	}
 	reasons := captures("(?m)^\\| `([a-z]+ [^`]+)` \\|", advice)
 	require.NotEmpty(t, reasons)
 	for _, reason := range reasons {
