@@ -125,7 +125,8 @@ const forcedCollection = 2 * time.Minute
 // idle measures the CPU of a host that has nothing to do, and returns it with the results of weigh. If no collection
 // has happened meanwhile, it times one and adds its share.
 //
-// The figure misses this library's scrub, which runs once in 120 election timeouts. The hosts also share a wall clock,
+// The figure includes the files that this library still writes for its new groups, for Config.Repair.
+// It misses this library's scrub, which runs once in 120 election timeouts. The hosts also share a wall clock,
 // so their heartbeats leave together. Without that an idle host takes about 0.15 % of a core more.
 func (h *hostProcess) idle(ctx context.Context) (samples, error) {
 	from := usageNow()
