@@ -146,9 +146,12 @@ func (s *server) add(ctx context.Context, m raft.Member, replaced raft.NodeID) e
 	switch old, was := members[replaced], members[m.ID]; {
 	case replaced != "" && old.ID == "":
 		return refuse(http.StatusNotFound, "%v: %q", raft.ErrUnknownMember, replaced)
-	case old.Role == raft.Learner: // ReplaceMember would make m a learner too
-		if err = s.node.AddVoter(ctx, m); err == nil {
-			err = s.node.RemoveMember(ctx, replaced)
+	case old.Role == raft.Learner && replaced != m.ID: // ReplaceMember would make m a learner too
+		if err = s.node.AddVoter(ctx, m); err != nil {
+			return err
+		}
+		if err = s.node.RemoveMember(ctx, replaced); err != nil {
+			return &raft.OutcomeUnknownError{Cause: err} // m votes already, so something has changed
 		}
 	case replaced != "":
 		err = s.node.ReplaceMember(ctx, replaced, m)

@@ -267,7 +267,9 @@ func (s *server) unlessWitness(next handler) handler {
 	}
 	return func(w http.ResponseWriter, r *http.Request) error {
 		// A new cluster has a leader a moment before that has announced its address.
-		for end := time.Now().Add(requestTimeout); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
+		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
+		defer cancel()
+		for ; ctx.Err() == nil; time.Sleep(20 * time.Millisecond) {
 			status := s.node.Status()
 			if address := s.httpAddresses(status)[status.Leader]; address != "" && status.Leader != status.ID {
 				// Clients resolve "/.." in a Location, but it is part of a key.

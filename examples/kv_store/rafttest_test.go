@@ -25,5 +25,5 @@ func TestStoreMeetsRequirements(t *testing.T) {
 
 func TestStoreSurvivesSimulatedFaults(t *testing.T) {
 	t.Parallel()
-	rafttest.Simulate(t, openStore, randomCommand, rafttest.Simulation{Lives: 2})
+	rafttest.Simulate(t, openStore, randomCommand, rafttest.Simulation{Lives: 5})
 }

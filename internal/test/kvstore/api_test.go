@@ -133,6 +133,7 @@ func testAdditionsGiveTheRoleThatIsAskedFor(t *testing.T, c *cluster) {
 	c.launch(d, "-join")
 	require.Contains(t, c.must(c.members[0], "POST", absent.addPath()+"&role=learner", "").body, `"index":`)
 	require.Equal(t, http.StatusNotFound, c.do(c.members[1], "POST", absent.addPath()+"&replace=typo", "").code)
+	require.Equal(t, http.StatusBadRequest, c.do(c.members[2], "POST", absent.addPath()+"&replace=absent", "").code)
 	c.must(c.members[1], "POST", d.addPath()+"&replace=absent", "")
 	for _, asked := range c.members {
 		require.Equal(t, http.StatusConflict, c.do(asked, "POST", d.addPath()+"&role=learner", "").code, asked.id)

@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"strings"
+	"regexp"
 	"syscall"
 	"testing"
 
@@ -125,7 +125,7 @@ func (b *bulk) put(key int) (isWritten bool) {
 		r, err := b.curl.send(b.members[key%len(b.members)].http, "PUT", fmt.Sprint("/kv/bulk", key), bulkValue(b.versions[key]+1), nil)
 		require.NoError(b.t, err)
 		isWritten = r.code == http.StatusOK
-		return isWritten || r.code == http.StatusServiceUnavailable && strings.Contains(r.body, "disk full")
+		return isWritten || r.code == http.StatusServiceUnavailable && diskFull.MatchString(r.body)
 	})
 	if isWritten {
 		b.versions[key]++
@@ -141,3 +141,6 @@ func (b *bulk) check(m *member) {
 		require.True(b.t, r.body == bulkValue(version) || r.body == bulkValue(version+1), "key %d lacks version %d", key, version)
 	}
 }
+
+// diskFull matches ErrDiskFull at the beginning of an error, from the node itself or from its leader.
+var diskFull = regexp.MustCompile(`"error":"raft: (peer \w+ answered: )?disk full`)
