@@ -39,7 +39,7 @@ func bootstrapEntries(first proto.Configuration) proto.Entries {
 }
 
 // IsNew reports whether this node waits to be added and has never been called by a cluster.
-func (c *Core) IsNew() bool {
+func (c *State) IsNew() bool {
 	return c.settings.Fingerprint == [16]byte{} && c.configuration.Index == 0 && c.currentTerm == 0
 }
 
@@ -48,7 +48,7 @@ func (c *Core) IsNew() bool {
 const listenTimeouts = 4
 
 // ListensUntil returns the end of that time.
-func (c *Core) ListensUntil() time.Duration {
+func (c *State) ListensUntil() time.Duration {
 	if c.conditions.HasListened {
 		return 0
 	}
@@ -68,7 +68,7 @@ func (c *Core) enterCluster(fingerprint [16]byte) {
 // MayForgetCluster reports whether a crash could undo one of these: the fingerprint, the commit of a bootstrap, the
 // replacement of an abandoned one, or the return of a stopped initial member. Meanwhile this node applies no entry and stores
 // no snapshot, because those could outlast the crash.
-func (c *Core) MayForgetCluster() bool { return c.bootstrapped > c.durableChange }
+func (c *State) MayForgetCluster() bool { return c.bootstrapped > c.durableChange }
 
 // beginLog gives a new node its cluster and its first entry.
 func (c *Core) beginLog(now time.Duration, fingerprint [16]byte, first proto.Entries) {
@@ -82,7 +82,7 @@ func (c *Core) beginLog(now time.Duration, fingerprint [16]byte, first proto.Ent
 }
 
 // namesOtherIncarnation reports whether the configuration names an incarnation other than this node's.
-func (c *Core) namesOtherIncarnation() bool {
+func (c *State) namesOtherIncarnation() bool {
 	for id, from := range c.configuration.Origins {
 		if from.Incarnation > 0 && from.Incarnation != proto.AwaitedIncarnation && (id != c.settings.ID || from.Incarnation != c.settings.Incarnation) {
 			return true

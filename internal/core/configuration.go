@@ -10,29 +10,29 @@ import (
 // Counts reports whether a configuration names this node's incarnation. For an initial member it may name
 // none yet. The incarnation then counts unless it began by waiting to be added, because such an incarnation may
 // have replaced that of an initial member, whose promises are lost. The configurations of a dismissed node are outdated.
-func (c *Core) Counts(configuration proto.Configuration) bool {
+func (c *State) Counts(configuration proto.Configuration) bool {
 	own, member := configuration.Origins[c.settings.ID]
 	return member && c.learned.DismissedAt == 0 && (own.Incarnation == c.settings.Incarnation || own.Incarnation == 0 && own.Added == 0 && !c.joined)
 }
 
 // IsVoterOf reports whether this node, with its incarnation, is a voter of a configuration.
-func (c *Core) IsVoterOf(configuration proto.Configuration) bool {
+func (c *State) IsVoterOf(configuration proto.Configuration) bool {
 	return c.Counts(configuration) && configuration.Votes(c.settings.ID)
 }
 
 // mayLeadIn reports whether a configuration lets this node, with its incarnation, lead.
-func (c *Core) mayLeadIn(configuration proto.Configuration) bool {
+func (c *State) mayLeadIn(configuration proto.Configuration) bool {
 	return c.Counts(configuration) && configuration.MayLead(c.settings.ID)
 }
 
 // SoleVoter reports whether this node alone is a majority.
-func (c *Core) SoleVoter() bool {
+func (c *State) SoleVoter() bool {
 	return c.IsVoterOf(c.configuration) && c.configuration.Voters() == 1
 }
 
 // QuorumValue returns the largest value that a majority has reached. own is the value of this node, if it counts,
 // and the function of returns the values of other members.
-func (c *Core) QuorumValue(own uint64, of func(*Progress) uint64) uint64 {
+func (c *State) QuorumValue(own uint64, of func(*Progress) uint64) uint64 {
 	if !c.Counts(c.configuration) {
 		own = 0
 	}
@@ -47,7 +47,7 @@ func (c *Core) QuorumValue(own uint64, of func(*Progress) uint64) uint64 {
 // CheckAnswer returns an error if a member's answer does not count, because it comes from another
 // incarnation than the one that the configuration names. Other implementations may send 0, which names no
 // incarnation and counts.
-func (c *Core) CheckAnswer(from proto.NodeID, incarnation uint64) error {
+func (c *State) CheckAnswer(from proto.NodeID, incarnation uint64) error {
 	named := c.configuration.Incarnation(from)
 	if incarnation == 0 || incarnation == named || named == proto.AnyInitialMember || c.settings.Incarnation == 0 {
 		return nil
@@ -125,7 +125,7 @@ func (c *Core) rollBack(first proto.Index) {
 
 // ConfigurationAt returns the configuration that is in force at an entry. A snapshot of that entry
 // contains it (§5.1).
-func (c *Core) ConfigurationAt(index proto.Index) proto.Configuration {
+func (c *State) ConfigurationAt(index proto.Index) proto.Configuration {
 	at := c.configuration
 	for i := len(c.earlier) - 1; i >= 0 && at.Index > index; i-- {
 		at = c.earlier[i]
@@ -135,7 +135,7 @@ func (c *Core) ConfigurationAt(index proto.Index) proto.Configuration {
 
 // KnowsConfigurationAt reports whether the configuration that is in force at an entry is still
 // known.
-func (c *Core) KnowsConfigurationAt(index proto.Index) bool {
+func (c *State) KnowsConfigurationAt(index proto.Index) bool {
 	return c.ConfigurationAt(index).Index <= index
 }
 
@@ -160,7 +160,7 @@ func (c *Core) forgetConfigurations(decided proto.Index) {
 }
 
 // KnownConfigurations yields the earlier configurations, and then the one in force.
-func (c *Core) KnownConfigurations(yield func(proto.Configuration) bool) {
+func (c *State) KnownConfigurations(yield func(proto.Configuration) bool) {
 	for _, one := range c.earlier {
 		if !yield(one) {
 			return
@@ -211,7 +211,7 @@ func (c *Core) loadConfigurations(state proto.HardState) error {
 
 // MemberIncarnations lists the members for a request. It includes those whose removal is not committed, because an initial member
 // that is missing from the list gives up its slot for good.
-func (c *Core) MemberIncarnations() []proto.Contact {
+func (c *State) MemberIncarnations() []proto.Contact {
 	roster := c.configuration.MemberIncarnations()
 	for _, m := range c.ConfigurationAt(c.commitIndex).MemberIncarnations() {
 		if _, isListed := proto.FindIncarnation(roster, m.ID); !isListed {
@@ -225,6 +225,6 @@ func (c *Core) MemberIncarnations() []proto.Contact {
 }
 
 // WasMemberAt reports whether this node is known to have been a member at an entry, with its present incarnation.
-func (c *Core) WasMemberAt(index proto.Index) bool {
+func (c *State) WasMemberAt(index proto.Index) bool {
 	return c.KnowsConfigurationAt(index) && c.Counts(c.ConfigurationAt(index))
 }

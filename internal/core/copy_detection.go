@@ -15,11 +15,11 @@ func (s *Settings) NameAndAddress() proto.NameAndAddress {
 	return proto.NameAndAddress{Cluster: s.Cluster, Address: s.Address}
 }
 
-func (c *Core) NameAndAddress() proto.NameAndAddress { return c.settings.NameAndAddress() }
+func (c *State) NameAndAddress() proto.NameAndAddress { return c.settings.NameAndAddress() }
 
 // Identify returns the fingerprint with which a node that starts must continue, and what it has to
 // record with it.
-func (c *Core) Identify(peers map[proto.NodeID]string) ([16]byte, proto.Learned) {
+func (c *State) Identify(peers map[proto.NodeID]string) ([16]byte, proto.Learned) {
 	fingerprint, next := c.settings.Fingerprint, c.learned
 	if fingerprint == [16]byte{} || next.LastUse == c.NameAndAddress() {
 		return fingerprint, next
@@ -38,7 +38,7 @@ func (c *Core) Identify(peers map[proto.NodeID]string) ([16]byte, proto.Learned)
 }
 
 // isCopy reports whether a directory is started as a copy.
-func (c *Core) isCopy(fingerprint [16]byte, last proto.NameAndAddress, peers map[proto.NodeID]string) bool {
+func (c *State) isCopy(fingerprint [16]byte, last proto.NameAndAddress, peers map[proto.NodeID]string) bool {
 	if last.IsKnown() {
 		return c.NameAndAddress().IsCopyOf(last)
 	}

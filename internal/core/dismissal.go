@@ -50,13 +50,13 @@ func (c *Core) endDismissal(next proto.Configuration) {
 }
 
 // MayBeUnwanted reports whether this node should ask for a dismissal, because its log does not give it the place that it had or was offered.
-func (c *Core) MayBeUnwanted() bool {
+func (c *State) MayBeUnwanted() bool {
 	isLeftOut := c.configuration.Index > 0 && c.configuration.Slot(c.settings.ID).ID == ""
 	return c.Inviter().ID != "" || isLeftOut && (c.belonged && !c.removed || c.settings.IsInvited)
 }
 
 // Inviter returns whom an invited node can ask whether it is still wanted, or the zero value.
-func (c *Core) Inviter() proto.Member {
+func (c *State) Inviter() proto.Member {
 	if !c.settings.IsInvited {
 		return proto.Member{}
 	}

@@ -12,24 +12,24 @@ import (
 // other, so it still votes and sends entries.
 
 // Divergence returns the durable record of how this node's state has differed.
-func (c *Core) Divergence() proto.Divergence { return c.learned.Divergence }
+func (c *State) Divergence() proto.Divergence { return c.learned.Divergence }
 
 // IsDiverged reports whether this node's state is known to differ from the majority's, under its present version.
-func (c *Core) IsDiverged() bool {
+func (c *State) IsDiverged() bool {
 	v := &c.learned.Divergence
 	return v.At > 0 && !v.IsUncertain
 }
 
 // WithholdsState reports whether this node gives its state to no member, because it differs or may differ.
-func (c *Core) WithholdsState() bool { return c.learned.Divergence.IsOpen() }
+func (c *State) WithholdsState() bool { return c.learned.Divergence.IsOpen() }
 
 // IsSuspect reports whether a snapshot of an entry may be from the time when the state differed.
-func (c *Core) IsSuspect(snapshot proto.Index) bool {
+func (c *State) IsSuspect(snapshot proto.Index) bool {
 	return snapshot > 0 && snapshot < c.learned.Divergence.AgreedAt
 }
 
 // ContradictsState reports whether the log has entries from before a differing state was accepted.
-func (c *Core) ContradictsState() bool { return c.log.Compacted().Index < c.learned.AcceptedAt }
+func (c *State) ContradictsState() bool { return c.log.Compacted().Index < c.learned.AcceptedAt }
 
 // RecordDivergence changes the durable record. It also ends the snapshot transfers, and takes back
 // the chunks of this batch of steps.
@@ -49,7 +49,7 @@ func (c *Core) RecordDivergence(v proto.Divergence) {
 }
 
 // SplitAt returns [proto.Learned.SplitAt].
-func (c *Core) SplitAt() proto.Index { return c.learned.SplitAt }
+func (c *State) SplitAt() proto.Index { return c.learned.SplitAt }
 
 // RecordSplit records that the states are split at an entry, or with 0 that they are not.
 func (c *Core) RecordSplit(at proto.Index) {
@@ -79,7 +79,7 @@ func (c *Core) ResumeDivergence(version string, stops bool) error {
 	return nil
 }
 
-func (c *Core) DivergedError() error {
+func (c *State) DivergedError() error {
 	return fmt.Errorf("%w: node %s, at entry %d: find the cause, then "+proto.DiscardData+" and its state, and add it again; to have it compared again, start it without StopOnDivergence",
 		proto.ErrDiverged, c.settings.ID, c.learned.Divergence.At)
 }
@@ -91,14 +91,14 @@ func (c *Core) maySendSnapshot() bool {
 }
 
 // WithholdsNeededSnapshot reports whether a follower waits for a snapshot that this leader withholds.
-func (c *Core) WithholdsNeededSnapshot() bool {
+func (c *State) WithholdsNeededSnapshot() bool {
 	return c.WithholdsState() && !c.HasRestoredSnapshot() && slices.ContainsFunc(c.peers, func(p *Progress) bool {
 		return c.LacksCompacted(p) && !p.isWitness && !p.removed && !p.otherIncarnation && p.incarnation != proto.AwaitedIncarnation
 	})
 }
 
 // CheckSnapshotsAvailable refuses a change whose majority would wait for a snapshot that this leader withholds.
-func (c *Core) CheckSnapshotsAvailable(now time.Duration, next proto.Configuration) error {
+func (c *State) CheckSnapshotsAvailable(now time.Duration, next proto.Configuration) error {
 	if !c.WithholdsState() || c.log.Compacted().Index == 0 {
 		return nil
 	}

@@ -92,14 +92,14 @@ func (c *Core) campaignInstead(now time.Duration, candidate proto.NodeID) {
 
 // IsAboutToLead reports whether this node is the only voter, and only waits for the end of its quiet period or for
 // its own vote, or whether it resumes leading after a restore.
-func (c *Core) IsAboutToLead(now time.Duration) bool {
+func (c *State) IsAboutToLead(now time.Duration) bool {
 	return c.leader == "" && (c.SoleVoter() || now < c.resumption.until) && c.ending == nil
 }
 
 // MayLead reports whether this node is a voter, or was one until a change that is not known to be
 // committed. In the second case its log may be the longest, so that no other node can win (§4.2.2).
 // It then does not count its own vote, and leads only until the change ends.
-func (c *Core) MayLead() bool {
+func (c *State) MayLead() bool {
 	return c.mayLeadIn(c.configuration) || c.mayLeadIn(c.ConfigurationAt(c.commitIndex))
 }
 
@@ -347,7 +347,7 @@ func (c *Core) countVotes(now time.Duration) {
 }
 
 // HasAllBallots reports whether all other voters have answered, or have failed to.
-func (c *Core) HasAllBallots() bool { return len(c.ballots) >= c.configuration.Voters()-1 }
+func (c *State) HasAllBallots() bool { return len(c.ballots) >= c.configuration.Voters()-1 }
 
 // hasVoteOf reports whether a voter has granted its vote or pre-vote. The node's own vote counts
 // once it is durable, if this node counts at all.

@@ -40,7 +40,7 @@ func (f *failover) noteHeartbeat(r *proto.Heartbeat) {
 func (f *failover) end() { f.isGone, f.turn = false, 0 }
 
 // WatchedTerm returns the term whose leader is to be watched for the event LeaderEnded, or 0.
-func (c *Core) WatchedTerm() proto.Term {
+func (c *State) WatchedTerm() proto.Term {
 	if f := &c.failover; f.watches && !f.isGone && f.term == c.currentTerm && c.leader != "" {
 		return f.term
 	}
@@ -141,7 +141,7 @@ func (f *failover) before(deadline time.Duration) time.Duration {
 }
 
 // IsLeaderGone reports whether the process of the last leader is known to have ended.
-func (c *Core) IsLeaderGone() bool { return c.failover.isGone }
+func (c *State) IsLeaderGone() bool { return c.failover.isGone }
 
 // HoldsVotes reports whether early requests for pre-votes wait for an answer.
-func (c *Core) HoldsVotes() bool { return len(c.failover.held) > 0 }
+func (c *State) HoldsVotes() bool { return len(c.failover.held) > 0 }

@@ -175,7 +175,7 @@ func (c *Core) handleHeartbeatResponse(now time.Duration, e *ResponseReceived) {
 }
 
 // IsAfterReads reports whether a round has begun after the last one for reads. Those may come thousands of times in a second.
-func (c *Core) IsAfterReads(round uint64) bool { return c.readRound == 0 || round > c.readRound }
+func (c *State) IsAfterReads(round uint64) bool { return c.readRound == 0 || round > c.readRound }
 
 // FollowerHeard reports that a follower was alive at a time, although it got no heartbeat. That answers no round, so it
 // confirms no read and renews no lease.
@@ -203,12 +203,12 @@ func (c *Core) stepsDownFor(now time.Duration, from proto.NodeID, term proto.Ter
 }
 
 // majorityContact returns when a majority last answered this leader.
-func (c *Core) majorityContact(now time.Duration) time.Duration {
+func (c *State) majorityContact(now time.Duration) time.Duration {
 	return time.Duration(c.QuorumValue(uint64(now), func(p *Progress) uint64 { return uint64(p.contact) }))
 }
 
 // LeaderContact returns Status.LeaderContact, and whether there is one.
-func (c *Core) LeaderContact(now time.Duration) (time.Duration, bool) {
+func (c *State) LeaderContact(now time.Duration) (time.Duration, bool) {
 	if c.role == proto.Leader {
 		return c.majorityContact(now), true
 	}

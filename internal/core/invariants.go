@@ -11,7 +11,7 @@ import (
 var CheckInvariants bool
 
 // CheckInvariants panics if the node is in a state that no correct node can reach.
-func (c *Core) CheckInvariants() {
+func (c *State) CheckInvariants() {
 	must := func(ok bool, format string, args ...any) {
 		if !ok {
 			panic(fmt.Sprintf("raft: invariant broken on %s in term %d: ", c.settings.ID, c.currentTerm) + fmt.Sprintf(format, args...))
@@ -53,7 +53,7 @@ type Summary struct {
 	hasAsked bool          // a successor may be campaigning
 }
 
-func (c *Core) Summary() Summary {
+func (c *State) Summary() Summary {
 	term, _ := c.log.Term(c.commitIndex)
 	return Summary{c.currentTerm, c.votedFor, c.role, proto.EntryID{Index: c.commitIndex, Term: term},
 		proto.EntryID{Index: c.log.Last(), Term: c.log.LastTerm()}, c.HasAskedSuccessor()}

@@ -37,15 +37,15 @@ type HandoverRequested struct {
 // HandoverCancelled makes the leader give up the handover under way.
 type HandoverCancelled struct{ Because string }
 
-// MaySucceed is [Core.MayLead] for another member. A change may depend on a voter that leaves, because
+// MaySucceed is [State.MayLead] for another member. A change may depend on a voter that leaves, because
 // that can send what this leader withholds or cannot read.
-func (c *Core) MaySucceed(id proto.NodeID) bool {
+func (c *State) MaySucceed(id proto.NodeID) bool {
 	return c.configuration.MayLead(id) || c.ConfigurationAt(c.commitIndex).MayLead(id)
 }
 
 // CheckSuccessor returns an error if leadership cannot be handed over to a member. The best successor may be
 // losing its vote, and a named one may not.
-func (c *Core) CheckSuccessor(to proto.NodeID, isNamed bool) error {
+func (c *State) CheckSuccessor(to proto.NodeID, isNamed bool) error {
 	m, known := c.configuration.Member(to)
 	switch {
 	case c.handover != nil:
@@ -95,10 +95,10 @@ func (c *Core) advanceHandover(now time.Duration) {
 
 // HasAskedSuccessor reports whether a successor may be campaigning. The leader then appends nothing,
 // because voters with a longer log would refuse it.
-func (c *Core) HasAskedSuccessor() bool { return c.handover != nil && c.handover.sent }
+func (c *State) HasAskedSuccessor() bool { return c.handover != nil && c.handover.sent }
 
 // WasNamed reports whether this node has campaigned in its term because a caller named it.
-func (c *Core) WasNamed() bool { return c.namedIn == c.currentTerm }
+func (c *State) WasNamed() bool { return c.namedIn == c.currentTerm }
 
 // HandoverEnd says how a handover has ended without another leader.
 type HandoverEnd struct {

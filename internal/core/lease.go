@@ -61,12 +61,12 @@ func (c *Core) keepsLongerPromise(now time.Duration) bool {
 }
 
 // HoldsLease reports whether a leader may answer reads by its clock.
-func (c *Core) HoldsLease(now time.Duration) bool { return now < c.LeaseEnd() }
+func (c *State) HoldsLease(now time.Duration) bool { return now < c.LeaseEnd() }
 
 // LeaseEnd returns when the lease ends, or 0 if there is none. The lease is shorter than the quiet
 // of the voters, by as much as clocks may differ. A leader that is not a voter has none: it leads
 // only until the change that removed it ends.
-func (c *Core) LeaseEnd() time.Duration {
+func (c *State) LeaseEnd() time.Duration {
 	l := c.lease
 	if c.role != proto.Leader || !c.IsVoterOf(c.configuration) || !l.held || l.void || l.under != c.reconfigured || !c.knowsReadIndex() {
 		return 0

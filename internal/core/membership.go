@@ -24,7 +24,7 @@ var ErrTooEarly = errors.New("the change has to wait")
 
 // PlannedChange returns the configuration that changes lead to from the one in force, if the leader may append it
 // now. Only one change is made at a time.
-func (c *Core) PlannedChange(expected proto.Index, changes []proto.MemberChange, intents map[proto.NodeID]proto.Intent,
+func (c *State) PlannedChange(expected proto.Index, changes []proto.MemberChange, intents map[proto.NodeID]proto.Intent,
 	dead ...proto.NodeID) (proto.Configuration, error) {
 	if err := c.CheckMayChange(expected); err != nil {
 		return proto.Configuration{}, err
@@ -38,7 +38,7 @@ func (c *Core) PlannedChange(expected proto.Index, changes []proto.MemberChange,
 }
 
 // CheckMayChange returns an error unless the leader may append a configuration now.
-func (c *Core) CheckMayChange(expected proto.Index) error {
+func (c *State) CheckMayChange(expected proto.Index) error {
 	switch {
 	case c.IsWitness(): // rule 2 in witness.go
 		return &proto.NotLeaderError{}
@@ -67,7 +67,7 @@ func (c *Core) CheckMayChange(expected proto.Index) error {
 // would pile up until too few voters work. Nodes that are being added count as working, because
 // they have just answered. If the result depends on voters that have not answered a new leader yet,
 // the change waits for them.
-func (c *Core) CheckWorking(now time.Duration, next proto.Configuration) error {
+func (c *State) CheckWorking(now time.Duration, next proto.Configuration) error {
 	timeout := c.settings.ElectionTimeout
 	dead := c.SilentVoters(now, timeout, next)
 	mayAnswer := slices.ContainsFunc(dead, func(id proto.NodeID) bool {
@@ -97,7 +97,7 @@ func (c *Core) CheckWorking(now time.Duration, next proto.Configuration) error {
 
 // SilentVoters returns the voters of a configuration that have not answered this leader within timeout,
 // or not since it leads, or that do not count.
-func (c *Core) SilentVoters(now, timeout time.Duration, next proto.Configuration) []proto.NodeID {
+func (c *State) SilentVoters(now, timeout time.Duration, next proto.Configuration) []proto.NodeID {
 	return slices.DeleteFunc(slices.Concat(next.Incoming, next.Outgoing), func(id proto.NodeID) bool {
 		p := c.Peer(id)
 		return id == c.settings.ID || p == nil || p.removed || !p.otherIncarnation && p.HasResponded() && now < p.contact+timeout
@@ -115,7 +115,7 @@ func HasMajorityWithout(c proto.Configuration, dead []proto.NodeID, more int) bo
 }
 
 // describeSilence describes why the first of the dead voters does not count.
-func (c *Core) describeSilence(now time.Duration, dead []proto.NodeID) string {
+func (c *State) describeSilence(now time.Duration, dead []proto.NodeID) string {
 	p := c.Peer(dead[0])
 	if p.otherIncarnation {
 		return fmt.Sprintf("%s has lost its data", p.id)
@@ -130,13 +130,13 @@ func haveSameMembers(c proto.Configuration, other proto.Configuration) bool {
 }
 
 // CommittedInTerm reports whether a leader has committed an entry of its own term.
-func (c *Core) CommittedInTerm() bool {
+func (c *State) CommittedInTerm() bool {
 	term, ok := c.log.Term(c.commitIndex)
 	return ok && term == c.currentTerm
 }
 
 // IsConfigurationFinal reports whether the configuration in force is committed, and is not joint.
-func (c *Core) IsConfigurationFinal() bool {
+func (c *State) IsConfigurationFinal() bool {
 	return c.configuration.Index <= c.commitIndex && !c.configuration.IsJoint()
 }
 

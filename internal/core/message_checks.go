@@ -220,7 +220,7 @@ func IsSameBootstrap(a, b uint64) bool { return a == b || a == 0 || b == 0 }
 // IsLoneInitialMember reports whether this node was about to bootstrap a cluster, or has bootstrapped one as its
 // only member and has led it alone since. If another node then knows it with another incarnation, that
 // incarnation is lost and the cluster exists already. This node must neither vote nor lead.
-func (c *Core) IsLoneInitialMember() bool {
+func (c *State) IsLoneInitialMember() bool {
 	isFirst := c.SoleVoter() && (c.learned.IsAlone || c.hasFirstMembers())
 	if c.commitIndex > BootstrapIndex && !isFirst {
 		return false // others rely, or relied, on what it has committed
@@ -308,7 +308,7 @@ func (c *Core) NoteOtherIncarnation(now time.Duration, from proto.NodeID, err er
 }
 
 // isMember reports whether a peer is a member. If it has a progress, that spares the search.
-func (c *Core) isMember(id proto.NodeID, p *Progress) bool {
+func (c *State) isMember(id proto.NodeID, p *Progress) bool {
 	if p != nil {
 		return !p.removed
 	}

@@ -88,7 +88,7 @@ func awaitUnnamedLearners(next proto.Configuration) {
 }
 
 // hasFirstMembers stands in for Learned.IsAlone: only the first leader's own entry has changed the configuration.
-func (c *Core) hasFirstMembers() bool { return c.configuration.Index <= BootstrapIndex+1 }
+func (c *State) hasFirstMembers() bool { return c.configuration.Index <= BootstrapIndex+1 }
 
 // keepAlone records what hasFirstMembers shows, before a later leader's first entry hides it.
 func (c *Core) keepAlone() {
@@ -100,7 +100,7 @@ func (c *Core) keepAlone() {
 // isUnnamedCopy reports whether a directory whose last name is unknown is started as a copy. It is if mayBeCopy holds
 // and Peers has a majority at other addresses than the log. Fewer copies elect no leader, and the original refuses
 // them by their name.
-func (c *Core) isUnnamedCopy(fingerprint [16]byte, peers map[proto.NodeID]string) bool {
+func (c *State) isUnnamedCopy(fingerprint [16]byte, peers map[proto.NodeID]string) bool {
 	isElsewhere := func(id proto.NodeID) uint64 {
 		m, _ := c.configuration.Member(id)
 		return proto.BoolToUint(id == c.settings.ID || peers[id] != "" && peers[id] != m.Address)
@@ -111,7 +111,7 @@ func (c *Core) isUnnamedCopy(fingerprint [16]byte, peers map[proto.NodeID]string
 
 // mayBeCopy reports whether a directory whose last name is unknown has moved, and has a name that the
 // fingerprint does not confirm. The fingerprint can confirm it while a configuration still shows the initial members.
-func (c *Core) mayBeCopy(fingerprint [16]byte) bool {
+func (c *State) mayBeCopy(fingerprint [16]byte) bool {
 	own, isMember := c.configuration.Member(c.settings.ID)
 	if c.settings.Cluster == "" || !isMember || own.Address == c.settings.Address {
 		return false
@@ -128,7 +128,7 @@ func (c *Core) mayBeCopy(fingerprint [16]byte) bool {
 }
 
 // ClaimedName returns the name that a candidate states. It is empty unless the node may be a copy.
-func (c *Core) ClaimedName() string {
+func (c *State) ClaimedName() string {
 	if c.learned.LastUse.IsKnown() || !c.mayBeCopy(c.settings.Fingerprint) {
 		return ""
 	}
@@ -136,7 +136,7 @@ func (c *Core) ClaimedName() string {
 }
 
 // CheckName returns an error for a candidate that may be a copy, and has another name than this node.
-func (c *Core) CheckName(request proto.PeerRequest) error {
+func (c *State) CheckName(request proto.PeerRequest) error {
 	if r, ok := request.(*proto.VoteRequest); ok && r.Cluster != "" && r.Cluster != c.settings.Cluster {
 		return fmt.Errorf("%w: %s has moved and is configured for cluster %q, and %s belongs to cluster %q: it is treated as a copy",
 			proto.ErrWrongCluster, r.From, r.Cluster, c.settings.ID, c.settings.Cluster)

@@ -72,12 +72,12 @@ func (c *Core) mayWaitToBeAdded() bool {
 }
 
 // isBlank reports whether this node is an initial member that has got no entry from a leader.
-func (c *Core) isBlank() bool {
+func (c *State) isBlank() bool {
 	return c.log.Last() == BootstrapIndex && c.IsLoneInitialMember() && !c.isUndecided
 }
 
 // AwaitsFirstLeader reports whether this node is blank, and has never heard of a leader.
-func (c *Core) AwaitsFirstLeader() bool { return c.isBlank() && c.learned.KnownMembers == nil }
+func (c *State) AwaitsFirstLeader() bool { return c.isBlank() && c.learned.KnownMembers == nil }
 
 // recordFirstLeader makes a blank node remember that its cluster has had a leader, because its log does not say so. The peer
 // leads, follows a leader, or has entries of one.

@@ -36,4 +36,4 @@ func (r Removals) MayHaveRemoved(id proto.NodeID, after proto.Index) bool {
 }
 
 // Removals returns what this node knows of past removals.
-func (c *Core) Removals() Removals { return c.removals }
+func (c *State) Removals() Removals { return c.removals }

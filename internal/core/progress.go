@@ -70,7 +70,7 @@ func (p *Progress) IsNewAt(now, electionTimeout time.Duration) bool {
 	return p != nil && p.since > 0 && now < p.since+2*electionTimeout
 }
 
-func (c *Core) Peer(id proto.NodeID) *Progress {
+func (c *State) Peer(id proto.NodeID) *Progress {
 	for _, p := range c.peers {
 		if p.id == id {
 			return p

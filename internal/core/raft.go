@@ -20,9 +20,17 @@ import (
 //
 // The rules of the Raft paper are methods in this file, election.go, heartbeat.go, replication.go and configuration.go.
 type Core struct {
+	State
+	random rand.PCG // the only source of randomness
+
+	held outbox
+	out  ImmediateEffects
+}
+
+// State is what a node knows. Its methods only read it, so whoever has a State cannot change the core.
+type State struct {
 	settings   Settings
 	conditions Conditions
-	random     rand.PCG // the only source of randomness
 
 	// Durable state, and how much of it is on disk. Methods that change it call NoteChange.
 	currentTerm      proto.Term
@@ -31,7 +39,7 @@ type Core struct {
 	joined           bool   // this incarnation does not belong to an initial member
 	removed          bool   // the node has learned that this incarnation belongs to no member
 	learned          proto.Learned
-	heir             proto.ClusterID // see [Core.Heir]
+	heir             proto.ClusterID // see [State.Heir]
 	lastChange       uint64          // counts the changes of these fields and of the configurations
 	durableChange    uint64          // the last change on disk
 	writingChange    uint64          // the last change in the write under way
@@ -50,7 +58,7 @@ type Core struct {
 	floor        proto.Index   // the highest one that a witness has found in its log
 	ending       error         // why this node stops once its removal is on disk; nil if it does not
 	endingAfter  uint64        // the change that records the removal
-	bootstrapped uint64        // the last change that records where this node belongs, see [Core.MayForgetCluster]
+	bootstrapped uint64        // the last change that records where this node belongs, see [State.MayForgetCluster]
 	snapshot     proto.EntryID // the last entry that the newest snapshot on disk covers; zero if there is none
 	installing   uint64        // the change by which a snapshot replaces the log
 	incoming     *Transfer     // the snapshot that a leader is sending
@@ -80,9 +88,6 @@ type Core struct {
 	claimed   []proto.NodeID // members for which another incarnation has asked to join, until a leader is known
 
 	leadership // zero unless this node leads
-
-	held outbox
-	out  ImmediateEffects
 }
 
 // leadership is the state that only a leader has, from its election until it steps down.
@@ -323,7 +328,7 @@ func (c *Core) keepsMajority(now time.Duration) bool {
 }
 
 // Deadline returns when the next tick is due.
-func (c *Core) Deadline() time.Duration {
+func (c *State) Deadline() time.Duration {
 	switch {
 	case c.role == proto.Leader:
 		return c.leaderDeadline()
@@ -336,7 +341,7 @@ func (c *Core) Deadline() time.Duration {
 	}
 }
 
-func (c *Core) leaderDeadline() time.Duration {
+func (c *State) leaderDeadline() time.Duration {
 	next := c.heartbeatDue // often enough for the checks in tick, too
 	if c.handover != nil {
 		next = min(next, c.handover.deadline)
@@ -483,7 +488,7 @@ func (c *Core) handleSaveDone(now time.Duration) {
 }
 
 // IsSaved reports whether a change of the hard state is durable.
-func (c *Core) IsSaved(change uint64) bool { return change <= c.durableChange }
+func (c *State) IsSaved(change uint64) bool { return change <= c.durableChange }
 
 // isDurable reports whether a promise is durable.
 func (c *Core) isDurable(p promise) bool {
@@ -493,7 +498,7 @@ func (c *Core) isDurable(p promise) bool {
 // promised returns the promise of the current hard state, and of the log up to index.
 func (c *Core) promised(index proto.Index) promise { return promise{c.lastChange, index} }
 
-func (c *Core) Header(to proto.NodeID, incarnation uint64) proto.Header {
+func (c *State) Header(to proto.NodeID, incarnation uint64) proto.Header {
 	cluster := proto.ClusterID{Fingerprint: c.settings.Fingerprint, Founding: c.configuration.Founding}
 	if c.guardsOldState() {
 		cluster = cmp.Or(c.heir, cluster)

@@ -102,23 +102,23 @@ func (p *heartbeatTimes) answer(now time.Duration, round uint64, limit time.Dura
 
 // ConfirmedRound returns the last round of heartbeats that a majority has answered, in a joint
 // phase a majority of each half. A node that is a majority alone needs no answers.
-func (c *Core) ConfirmedRound() uint64 {
+func (c *State) ConfirmedRound() uint64 {
 	return c.QuorumValue(c.round+1, func(p *Progress) uint64 { return p.answered }) // this node confirms even the next round at once
 }
 
 // ReadIndex returns the index that a read must see if it arrives now. A leader knows it once it has
 // committed an entry of its own term. Before that, its commit index may be behind that of earlier
 // leaders. Once a restore is decided, other nodes may have the new state.
-func (c *Core) ReadIndex() (proto.Index, bool) { return c.commitIndex, c.knowsReadIndex() }
+func (c *State) ReadIndex() (proto.Index, bool) { return c.commitIndex, c.knowsReadIndex() }
 
-func (c *Core) knowsReadIndex() bool {
+func (c *State) knowsReadIndex() bool {
 	return c.CommittedInTerm() && !c.configuration.Restore.IsDecided() && !c.IsWitness()
 }
 
 // ConfirmsItself reports whether a member's question about its reads needs no round, because that
 // member and this leader are a majority. Both were in this term after the reads began, which is all
 // that a round would show. It shows nothing about other reads, which may have begun later.
-func (c *Core) ConfirmsItself(r *proto.ForwardRequest) bool {
+func (c *State) ConfirmsItself(r *proto.ForwardRequest) bool {
 	isSender := func(p *Progress) uint64 {
 		return proto.BoolToUint(p.id == r.From && p.incarnation == r.Incarnation && !p.otherIncarnation)
 	}

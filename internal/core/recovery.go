@@ -10,7 +10,7 @@ import (
 // RecoverAs appends a configuration to the log and commits everything up to it. The entry has a new
 // term, in which no other node can lead, because this node votes for itself. The recorded incarnations of
 // other members are dropped, since none of them may return under its old identity. The configuration names a gap,
-// which the next start crosses: that takes the state machine, see [Core.Jump]. checkpoint is the entry of an intact one, or 0.
+// which the next start crosses: that takes the state machine, see [State.Jump]. checkpoint is the entry of an intact one, or 0.
 func (c *Core) RecoverAs(alone proto.Configuration, fingerprint [16]byte, checkpoint proto.Index, random uint64) error {
 	if c.snapshot.Index > 0 {
 		c.learned.RecoveredFrom = [16]byte{}
@@ -47,7 +47,7 @@ func (c *Core) RecoverAs(alone proto.Configuration, fingerprint [16]byte, checkp
 
 // Jump returns the snapshot with which the survivor of a recovery begins its history, without the sessions, and whether that is still
 // to do. It has the state after the whole log, so the node must neither lead nor append before it has installed that.
-func (c *Core) Jump() (to proto.SnapshotMetadata, isDue bool) {
+func (c *State) Jump() (to proto.SnapshotMetadata, isDue bool) {
 	next := c.configuration
 	if !next.AwaitsJump(c.log.Last()) || !c.SoleVoter() {
 		return to, false
@@ -69,7 +69,7 @@ func (c *Core) NoteSyncedCommands() {
 
 // guardsOldState reports whether the replica has no entry yet, beside a state that no operator has given up. Applications delete
 // the state of a removed replica, and any cluster can say that this host is no member. So its requests are for its heir alone.
-func (c *Core) guardsOldState() bool {
+func (c *State) guardsOldState() bool {
 	return c.configuration.Index == 0 && c.settings.OldState > 0 && c.settings.GivenUp != proto.AnyState
 }
 
@@ -77,20 +77,20 @@ func (c *Core) guardsOldState() bool {
 func (c *Core) hasUnprovenState() bool { return c.guardsOldState() && c.heir == proto.ClusterID{} }
 
 // Heir returns the last cluster that has shown that it may replace the old state, or the zero value.
-func (c *Core) Heir() proto.ClusterID { return c.heir }
+func (c *State) Heir() proto.ClusterID { return c.heir }
 
 // NoteHeir records such a cluster, until the node stops.
 func (c *Core) NoteHeir(cluster proto.ClusterID) { c.heir = cluster }
 
 // UnprovenStateError says why a replica keeps a state that nothing shows to be of its group.
-func (c *Core) UnprovenStateError() error {
+func (c *State) UnprovenStateError() error {
 	s := &c.settings
 	return fmt.Errorf("%w: group %d knows of no earlier replica on host %s that had this state, so it may lack it, and %s",
 		proto.ErrOtherDisk, s.Group, s.ID, proto.StateWithoutLog(s.OldState))
 }
 
 // Departing returns this node as the member that it was, if its log ends with a removal of it that may never commit.
-func (c *Core) Departing() *proto.Member {
+func (c *State) Departing() *proto.Member {
 	if _, isMember := c.configuration.Member(c.settings.ID); isMember || c.removed {
 		return nil
 	}
@@ -108,7 +108,7 @@ func (c *Core) Departing() *proto.Member {
 // LastApplicable returns the last entry that a durable state machine can have applied, if it says that it has
 // applied a command. The bootstrap, and the entries and gaps of recoveries, are no commands. They must not hide that the entries at their
 // indexes were lost.
-func (c *Core) LastApplicable(command proto.Index) proto.Index {
+func (c *State) LastApplicable(command proto.Index) proto.Index {
 	if gap := c.configuration.Gap; gap.Skips(command) {
 		return gap.After.Index
 	}
@@ -140,7 +140,7 @@ func (c *Core) SaveAll(save func(proto.SaveBatch) error) error {
 }
 
 // LastTerm returns the term of the last entry.
-func (c *Core) LastTerm() proto.Term { return c.log.LastTerm() }
+func (c *State) LastTerm() proto.Term { return c.log.LastTerm() }
 
 // Resume makes a new core continue with what its node has found: the last entry of an incomplete snapshot, and the last one
 // that a durable state machine has applied. Either may be 0.
@@ -155,7 +155,7 @@ func (c *Core) Resume(partial, applied proto.Index) {
 
 // AbandonedIncarnation returns the incarnation that the log names for this node, if the node gave that up as an older
 // copy and ended before a leader agreed to the repair. Otherwise it returns 0.
-func (c *Core) AbandonedIncarnation() uint64 {
+func (c *State) AbandonedIncarnation() uint64 {
 	named := c.configuration.Origins[c.settings.ID].Incarnation
 	if !c.settings.Repairs || !c.removed || c.learned.DismissedAt > 0 || c.settings.AsksToJoin || !proto.IncarnationsDiffer(named, c.settings.Incarnation) {
 		return 0

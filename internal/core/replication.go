@@ -62,10 +62,10 @@ func (c *Core) commitDueTo(p *Progress) proto.Index {
 }
 
 // LacksCompacted reports whether a follower lacks, or may lack, entries that are compacted.
-func (c *Core) LacksCompacted(p *Progress) bool { return p.next < c.log.FirstKept() }
+func (c *State) LacksCompacted(p *Progress) bool { return p.next < c.log.FirstKept() }
 
 // NeedsSnapshot reports whether a follower gets a snapshot in place of entries.
-func (c *Core) NeedsSnapshot(p *Progress) bool {
+func (c *State) NeedsSnapshot(p *Progress) bool {
 	return c.LacksCompacted(p) || p.match < p.limit.SkipsTo || c.needsStub(p)
 }
 
@@ -175,12 +175,12 @@ func (c *Core) handleAppendEntries(now time.Duration, r *proto.AppendEntries, re
 
 // isOfOtherBootstrap reports whether the sender's log and this one begin with different attempts to bootstrap the cluster.
 // That of this node was abandoned then. The two share only entry 1, and equal terms of later entries prove nothing.
-func (c *Core) isOfOtherBootstrap(r *proto.AppendEntries) bool {
+func (c *State) isOfOtherBootstrap(r *proto.AppendEntries) bool {
 	return !IsSameBootstrap(r.Founding, c.configuration.Founding)
 }
 
 // FreshEntries returns the entries of a request that this node appends if it accepts it.
-func (c *Core) FreshEntries(r *proto.AppendEntries) proto.Entries {
+func (c *State) FreshEntries(r *proto.AppendEntries) proto.Entries {
 	entries := r.Entries
 	if compacted := c.log.Compacted().Index; r.PrevLogIndex < compacted {
 		entries = proto.EntriesFrom(entries, compacted+1, math.MaxInt)
@@ -215,7 +215,7 @@ func (c *Core) checkCompacted(r *proto.AppendEntries) error {
 
 // missing returns the entries from the first one on that the log does not have. Those before it are
 // left alone, because a late message must not remove the entries that came after it.
-func (c *Core) missing(entries proto.Entries) proto.Entries {
+func (c *State) missing(entries proto.Entries) proto.Entries {
 	for i, r := range proto.RunsOf(entries) {
 		if c.log.Matches(r.Last(), r.Term) {
 			continue // and so does everything before it (Log Matching)
@@ -323,7 +323,7 @@ func (c *Core) advanceCommit(now time.Duration) {
 }
 
 // StoredByMajority returns the last entry that a majority has on disk, if this leader has those up to own.
-func (c *Core) StoredByMajority(own proto.Index) proto.Index {
+func (c *State) StoredByMajority(own proto.Index) proto.Index {
 	return proto.Index(c.QuorumValue(uint64(own), func(p *Progress) uint64 { return uint64(p.match) }))
 }
 
@@ -331,7 +331,7 @@ func (c *Core) StoredByMajority(own proto.Index) proto.Index {
 // committed entry at its index decides. If that term is not known, the entries around it may
 // decide, because terms never decrease along a log. The entry can never be committed if an earlier
 // index has a committed entry of a later term, or a later index one of an earlier term.
-func (c *Core) EntryOutcome(id proto.EntryID) (committed, decided bool, err error) {
+func (c *State) EntryOutcome(id proto.EntryID) (committed, decided bool, err error) {
 	if id.Index > c.commitIndex {
 		last, _ := c.log.Term(c.commitIndex)
 		// A recovery gives a decided restore a later term and index, and its caller may ask for the earlier ones.

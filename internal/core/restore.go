@@ -42,7 +42,7 @@ func (c *Core) handleRebuilt(now time.Duration, e Rebuilt) {
 }
 
 // ResumesLeading reports whether this node campaigns once the snapshot of a restore has replaced its log.
-func (c *Core) ResumesLeading() bool { return c.resumption.isDue }
+func (c *State) ResumesLeading() bool { return c.resumption.isDue }
 
 // resumeLeading campaigns as a successor would. The voters may still be quiet for a leader, but no leader has a
 // lease once a restore is decided.
@@ -94,6 +94,6 @@ func (c *Core) firstConfiguration() (first proto.Configuration, isNew bool) {
 
 // HasRestoredSnapshot reports whether the newest snapshot is that of a restore. It does not come from this node's
 // state machine, so it is good even if that differs.
-func (c *Core) HasRestoredSnapshot() bool {
+func (c *State) HasRestoredSnapshot() bool {
 	return c.snapshot.Index > 0 && c.snapshot == c.configuration.Restore.To
 }

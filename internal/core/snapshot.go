@@ -182,7 +182,7 @@ func (c *Core) Install(now time.Duration, s proto.SnapshotMetadata) error {
 }
 
 // IsInstalling reports whether a snapshot is replacing the log.
-func (c *Core) IsInstalling() bool { return c.installing > c.durableChange }
+func (c *State) IsInstalling() bool { return c.installing > c.durableChange }
 
 // SnapshotTaken records the newest snapshot on this node's disk.
 func (c *Core) SnapshotTaken(id proto.EntryID) {

@@ -11,118 +11,118 @@ import (
 // What other packages may read of a core. They change it only by its methods, and never change what these results refer to.
 
 // Settings returns the settings, with the present fingerprint and incarnation.
-func (c *Core) Settings() Settings { return c.settings }
+func (c *State) Settings() Settings { return c.settings }
 
 // ID returns Settings.ID.
-func (c *Core) ID() proto.NodeID { return c.settings.ID }
+func (c *State) ID() proto.NodeID { return c.settings.ID }
 
 // ElectionTimeout returns Settings.ElectionTimeout.
-func (c *Core) ElectionTimeout() time.Duration { return c.settings.ElectionTimeout }
+func (c *State) ElectionTimeout() time.Duration { return c.settings.ElectionTimeout }
 
 // HeartbeatInterval returns Settings.HeartbeatInterval.
-func (c *Core) HeartbeatInterval() time.Duration { return c.settings.HeartbeatInterval }
+func (c *State) HeartbeatInterval() time.Duration { return c.settings.HeartbeatInterval }
 
 // Role returns the role of this node (§3.3).
-func (c *Core) Role() proto.Role { return c.role }
+func (c *State) Role() proto.Role { return c.role }
 
 // Term returns currentTerm (figure 3.1).
-func (c *Core) Term() proto.Term { return c.currentTerm }
+func (c *State) Term() proto.Term { return c.currentTerm }
 
 // VotedFor returns votedFor (figure 3.1).
-func (c *Core) VotedFor() proto.NodeID { return c.votedFor }
+func (c *State) VotedFor() proto.NodeID { return c.votedFor }
 
 // Log returns the log.
-func (c *Core) Log() *raftlog.View { return c.log.View() }
+func (c *State) Log() *raftlog.View { return c.log.View() }
 
 // Commit returns commitIndex (figure 3.1).
-func (c *Core) Commit() proto.Index { return c.commitIndex }
+func (c *State) Commit() proto.Index { return c.commitIndex }
 
 // Marked returns the last entry that was appended as a mark. It may have been replaced.
-func (c *Core) Marked() proto.Index { return c.marked }
+func (c *State) Marked() proto.Index { return c.marked }
 
 // Snapshot returns the last entry that the newest snapshot covers, or the zero value.
-func (c *Core) Snapshot() proto.EntryID { return c.snapshot }
+func (c *State) Snapshot() proto.EntryID { return c.snapshot }
 
 // Incoming returns the snapshot that a leader is sending, or nil.
-func (c *Core) Incoming() *Transfer { return c.incoming }
+func (c *State) Incoming() *Transfer { return c.incoming }
 
 // Configuration returns the configuration in force.
-func (c *Core) Configuration() proto.Configuration { return c.configuration }
+func (c *State) Configuration() proto.Configuration { return c.configuration }
 
 // Reconfigured counts the changes of the configuration in force.
-func (c *Core) Reconfigured() uint64 { return c.reconfigured }
+func (c *State) Reconfigured() uint64 { return c.reconfigured }
 
 // Learned returns what else the hard state holds.
-func (c *Core) Learned() proto.Learned { return c.learned }
+func (c *State) Learned() proto.Learned { return c.learned }
 
 // RetainedFrom returns the index in the record of RecordRetention.
-func (c *Core) RetainedFrom() proto.Index { return c.learned.Retention.From }
+func (c *State) RetainedFrom() proto.Index { return c.learned.Retention.From }
 
 // LastChange returns the number of the last change of the hard state.
-func (c *Core) LastChange() uint64 { return c.lastChange }
+func (c *State) LastChange() uint64 { return c.lastChange }
 
 // DurableChange returns the number of the last one on disk.
-func (c *Core) DurableChange() uint64 { return c.durableChange }
+func (c *State) DurableChange() uint64 { return c.durableChange }
 
 // IsWriting reports whether a write is under way.
-func (c *Core) IsWriting() bool { return c.isWriting }
+func (c *State) IsWriting() bool { return c.isWriting }
 
 // WritingSince returns when the last write began.
-func (c *Core) WritingSince() time.Duration { return c.writingSince }
+func (c *State) WritingSince() time.Duration { return c.writingSince }
 
 // HasBelonged reports whether this node was a member in a configuration that was in force.
-func (c *Core) HasBelonged() bool { return c.belonged }
+func (c *State) HasBelonged() bool { return c.belonged }
 
 // IsRemoved reports whether this incarnation is known to belong to no member.
-func (c *Core) IsRemoved() bool { return c.removed }
+func (c *State) IsRemoved() bool { return c.removed }
 
 // Ending returns why this node stops once that is on disk, or nil.
-func (c *Core) Ending() error { return c.ending }
+func (c *State) Ending() error { return c.ending }
 
 // StartedAt returns when this node began to serve.
-func (c *Core) StartedAt() time.Duration { return c.startedAt }
+func (c *State) StartedAt() time.Duration { return c.startedAt }
 
 // Leader returns the leader of the present term, or "".
-func (c *Core) Leader() proto.NodeID { return c.leader }
+func (c *State) Leader() proto.NodeID { return c.leader }
 
 // LeaderAddress returns where that leader says that it listens, or "".
-func (c *Core) LeaderAddress() string { return c.leaderAddress }
+func (c *State) LeaderAddress() string { return c.leaderAddress }
 
 // LeaderIncarnation returns the incarnation of the last leader.
-func (c *Core) LeaderIncarnation() uint64 { return c.leaderIncarnation }
+func (c *State) LeaderIncarnation() uint64 { return c.leaderIncarnation }
 
 // LeaderHeardAt returns when this node last heard from a leader.
-func (c *Core) LeaderHeardAt() time.Duration { return c.leaderContact }
+func (c *State) LeaderHeardAt() time.Duration { return c.leaderContact }
 
 // HasLeaderContact reports whether it has done so since its start.
-func (c *Core) HasLeaderContact() bool { return c.followedTerm > 0 }
+func (c *State) HasLeaderContact() bool { return c.followedTerm > 0 }
 
 // ElectionDeadline returns when this node campaigns, unless it leads.
-func (c *Core) ElectionDeadline() time.Duration { return c.timer.deadline }
+func (c *State) ElectionDeadline() time.Duration { return c.timer.deadline }
 
 // Deadlock returns why no election can be won, or "".
-func (c *Core) Deadlock() string { return c.deadlock }
+func (c *State) Deadlock() string { return c.deadlock }
 
 // Peers returns a leader's progress of the other members and of recently removed ones, sorted by ID.
-func (c *Core) Peers() []*Progress { return c.peers }
+func (c *State) Peers() []*Progress { return c.peers }
 
 // Round returns the number of a leader's last round of heartbeats.
-func (c *Core) Round() uint64 { return c.round }
+func (c *State) Round() uint64 { return c.round }
 
 // ReadRound returns that of the last one for reads, or 0.
-func (c *Core) ReadRound() uint64 { return c.readRound }
+func (c *State) ReadRound() uint64 { return c.readRound }
 
 // HeartbeatDue returns when the next periodic round begins.
-func (c *Core) HeartbeatDue() time.Duration { return c.heartbeatDue }
+func (c *State) HeartbeatDue() time.Duration { return c.heartbeatDue }
 
 // Departure returns when a leader that is no voter steps down, or 0.
-func (c *Core) Departure() time.Duration { return c.departure }
+func (c *State) Departure() time.Duration { return c.departure }
 
 // Handover returns the handover under way, or nil.
-func (c *Core) Handover() *Handover { return c.handover }
+func (c *State) Handover() *Handover { return c.handover }
 
 // HandoverEnd returns why the last one has failed.
-func (c *Core) HandoverEnd() HandoverEnd { return c.handoverEnd }
+func (c *State) HandoverEnd() HandoverEnd { return c.handoverEnd }
 
 // To returns the successor.
 func (h *Handover) To() proto.NodeID { return h.to }

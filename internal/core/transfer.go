@@ -141,24 +141,24 @@ func (c *Core) arrearsOfRate(p *Progress) int {
 }
 
 // hasChunkFor reports whether a chunk was read for a follower, and fits into its window.
-func (c *Core) hasChunkFor(p *Progress) bool {
+func (c *State) hasChunkFor(p *Progress) bool {
 	i := p.transfer.firstUnsent()
 	return i >= 0 && p.transfer.roomAt(i, c.chunkBytes(p), c.inflightBytes(p)) > 0
 }
 
 // IsRateLimited reports whether only the rate holds back the next chunk for a follower.
-func (c *Core) IsRateLimited(now time.Duration, p *Progress) bool {
+func (c *State) IsRateLimited(now time.Duration, p *Progress) bool {
 	return c.hasChunkFor(p) && c.waitsForRate(now, p)
 }
 
 // isOutrun reports whether the log has grown by more than a transfer has sent. The rate does not hold it back then,
 // because the follower would never catch up.
-func (c *Core) isOutrun(t *Transfer) bool { return c.log.Grown()-t.grown > t.moved }
+func (c *State) isOutrun(t *Transfer) bool { return c.log.Grown()-t.grown > t.moved }
 
-func (c *Core) chunkBytes(p *Progress) int { return max(1, c.settings.ChunkBytes>>p.slow) }
+func (c *State) chunkBytes(p *Progress) int { return max(1, c.settings.ChunkBytes>>p.slow) }
 
 // Transfers returns how many snapshots this node is sending.
-func (c *Core) Transfers() (count int) {
+func (c *State) Transfers() (count int) {
 	for _, p := range c.peers {
 		count += int(proto.BoolToUint(p.transfer != nil))
 	}

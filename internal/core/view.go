@@ -27,7 +27,7 @@ type View struct {
 }
 
 // View returns what other layers may know of the core.
-func (c *Core) View() View {
+func (c *State) View() View {
 	return View{
 		Role: c.role, Term: c.currentTerm, Leader: c.leader, LeaderIncarnation: c.leaderIncarnation,
 		Header: c.Header(c.leader, c.leaderIncarnation), Configuration: c.configuration, Reconfigured: c.reconfigured,
@@ -38,7 +38,7 @@ func (c *Core) View() View {
 }
 
 // ExplainElection says why a node that does not lead has no leader, if so.
-func (c *Core) ExplainElection(now time.Duration, s *proto.Status) {
+func (c *State) ExplainElection(now time.Duration, s *proto.Status) {
 	switch {
 	case c.role != proto.Follower:
 		s.Causes = append(s.Causes, proto.CauseNoLeader)
@@ -52,7 +52,7 @@ func (c *Core) ExplainElection(now time.Duration, s *proto.Status) {
 }
 
 // addBallots says how the present election or pre-election stands.
-func (c *Core) addBallots(s *proto.Status) {
+func (c *State) addBallots(s *proto.Status) {
 	what := "vote"
 	if c.role == proto.PreCandidate {
 		what = "pre-vote"

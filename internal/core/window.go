@@ -64,7 +64,7 @@ func (c *Core) batchBytes(p *Progress) int {
 	return min(c.settings.MaxBatchBytes>>(2*p.slow), cmp.Or(p.limit.BatchBytes, math.MaxInt))
 }
 
-func (c *Core) inflightBytes(p *Progress) int {
+func (c *State) inflightBytes(p *Progress) int {
 	return min(c.settings.MaxInflightBytes, cmp.Or(p.limit.Bytes, math.MaxInt))
 }
 
@@ -134,7 +134,7 @@ func (p *Progress) probeAgain() {
 
 // due returns when the next chunk of a snapshot, or the next entries that must be read, may be sent
 // to a follower.
-func (c *Core) due(p *Progress) time.Duration {
+func (c *State) due(p *Progress) time.Duration {
 	switch t := p.transfer; {
 	case t == nil:
 		return p.pace.due(c.log.Grown(), c.conditions.CatchUpRate)
@@ -146,13 +146,13 @@ func (c *Core) due(p *Progress) time.Duration {
 }
 
 // waitsForRate reports whether the rate holds back a follower's snapshot or entries. It never does while commits need that follower.
-func (c *Core) waitsForRate(now time.Duration, p *Progress) bool {
+func (c *State) waitsForRate(now time.Duration, p *Progress) bool {
 	return now < c.due(p) && c.majorityIsAhead(now, p)
 }
 
 // majorityIsAhead reports whether a majority in contact has more of the log than a follower. In
 // that case a slow follower delays no commit.
-func (c *Core) majorityIsAhead(now time.Duration, follower *Progress) bool {
+func (c *State) majorityIsAhead(now time.Duration, follower *Progress) bool {
 	matched := c.QuorumValue(uint64(c.log.Durable()), func(p *Progress) uint64 {
 		if p != follower && now < p.contact+c.settings.ElectionTimeout {
 			return uint64(p.match)

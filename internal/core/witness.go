@@ -14,7 +14,7 @@ import (
 // have it, and it can give no member a snapshot. docs/internals/witness.md has the rules, by these numbers.
 
 // IsWitness reports whether this node is a witness.
-func (c *Core) IsWitness() bool { return c.learned.IsWitness }
+func (c *State) IsWitness() bool { return c.learned.IsWitness }
 
 // IsWitness reports whether the follower is a witness.
 func (p *Progress) IsWitness() bool { return p.isWitness }
@@ -30,7 +30,7 @@ func (c *Core) checkOwnKind(next proto.Configuration) {
 
 // CheckWitnesses returns an error if a change to next breaks rule 1, or has a witness replace a member. The witness of the
 // configuration in force still counts, because the change may be lost.
-func (c *Core) CheckWitnesses(next proto.Configuration) error {
+func (c *State) CheckWitnesses(next proto.Configuration) error {
 	first := cmp.Or(c.configuration.Witness(), next.Witness())
 	if i := slices.IndexFunc(next.Members, func(m proto.Member) bool { return m.Witness && m.ID != first }); i >= 0 {
 		return fmt.Errorf("%w: %s and %s are witnesses, and a cluster has at most one: remove the old one first", proto.ErrInvalidChange, first, next.Members[i].ID)
@@ -68,7 +68,7 @@ func HasDataQuorum(c proto.Configuration, meets func(proto.NodeID) bool) bool {
 }
 
 // heldIn returns the last committed entry that a data quorum of the voters of a configuration has.
-func (c *Core) heldIn(voters proto.Configuration) proto.Index {
+func (c *State) heldIn(voters proto.Configuration) proto.Index {
 	return min(c.commitIndex, dataQuorumValue(voters, func(id proto.NodeID) proto.Index {
 		switch p := c.Peer(id); {
 		case id == c.settings.ID:
@@ -83,7 +83,7 @@ func (c *Core) heldIn(voters proto.Configuration) proto.Index {
 
 // Floor returns up to which entry a leader may let the witness compact its log, or 0 (rule 3). Amid a change the data quorum of
 // the other voters may lack that entry.
-func (c *Core) Floor() proto.Index {
+func (c *State) Floor() proto.Index {
 	if c.role != proto.Leader || !c.IsConfigurationFinal() || !c.CommittedInTerm() {
 		return 0
 	}
@@ -92,12 +92,12 @@ func (c *Core) Floor() proto.Index {
 
 // AwaitsDataQuorum reports whether a change to next must wait, because its data quorum lacks committed entries (rule 7). The witness
 // may have forgotten them, and a lost member of the old data quorum may have been the last one with them.
-func (c *Core) AwaitsDataQuorum(next proto.Configuration) bool {
+func (c *State) AwaitsDataQuorum(next proto.Configuration) bool {
 	hasWitness := c.configuration.Witness() != "" || next.Witness() != ""
 	return hasWitness && !slices.Equal(c.configuration.Incoming, next.Incoming) && c.heldIn(next) < c.commitIndex
 }
 
-// FloorProposed makes a leader append a mark with its [Core.Floor] (rule 4).
+// FloorProposed makes a leader append a mark with its [State.Floor] (rule 4).
 type FloorProposed struct{}
 
 func (FloorProposed) IsEvent() {}
@@ -120,7 +120,7 @@ func (c *Core) mayCompactUpTo() proto.Index {
 }
 
 // needsStub reports whether a follower is a witness that lacks committed entries which are not in memory. It would only forget them.
-func (c *Core) needsStub(p *Progress) bool {
+func (c *State) needsStub(p *Progress) bool {
 	return p.isWitness && !p.probing && p.next <= c.commitIndex && !c.log.IsCached(p.next)
 }
 

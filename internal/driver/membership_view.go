@@ -18,7 +18,7 @@ type MembershipView struct {
 	HasLeft   bool // this incarnation has recorded that it belongs to no member
 
 	WithholdsState     bool // it may differ from the majority's
-	MayBeCopy          bool // see [core.Core.ClaimedName]
+	MayBeCopy          bool // see [core.State.ClaimedName]
 	HasCommittedInTerm bool
 	Committed          proto.Configuration
 	LedSince           proto.Index  // the earliest configuration in which it has had a leader since its start; 0 if none
@@ -33,7 +33,7 @@ type MembershipView struct {
 	KnowsNone    bool
 	Survivors    []proto.NodeID // members of a cluster that it has seen, and that are not among its Peers
 	WasKnown     bool           // that cluster knows this node with another incarnation
-	ListensUntil time.Duration  // see [core.Core.ListensUntil]
+	ListensUntil time.Duration  // see [core.State.ListensUntil]
 }
 
 // MembershipView returns this node's relation to its cluster.

@@ -53,7 +53,7 @@ type order struct {
 	hasPriorities bool
 	witness       proto.NodeID // "": there is none
 	lastWitness   proto.NodeID // that one, or one that was removed, which may still lead
-	builtFor      uint64       // see [core.Core.Reconfigured]
+	builtFor      uint64       // see [core.State.Reconfigured]
 }
 
 func (d *Driver) currentOrder() *order {

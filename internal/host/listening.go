@@ -12,7 +12,7 @@ import (
 // The time in which it shares no group with a peer does not count. Such a host may be wiped and cut off, and its program
 // may call Create at the moment when the network begins to work.
 
-// initialMembersTimeouts is the wait of an initial member, see [core.Core.ListensUntil].
+// initialMembersTimeouts is the wait of an initial member, see [core.State.ListensUntil].
 const initialMembersTimeouts = 4
 
 // hasListened reports whether any group that counts on this host, and can reach it, has had time to contact it, and none has.

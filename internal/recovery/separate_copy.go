@@ -26,7 +26,7 @@ const (
 )
 
 // SeparateCopy gives a storage another fingerprint if it is started as a copy, or gives it the former
-// one back. See [core.Core.Identify]. As in a recovery, the change takes effect with one Save. It returns
+// one back. See [core.State.Identify]. As in a recovery, the change takes effect with one Save. It returns
 // the storage to start the replica with.
 func SeparateCopy(ctx context.Context, storage store.Storage, as StartSettings) (store.Storage, Separation, error) {
 	state, err := storage.Load()
