@@ -13,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/reading"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/test/testenv"
 )
@@ -72,12 +72,12 @@ func (c *readers) leader() (leader *Node, followers []*Node) {
 func waitingReads(n *Node) int {
 	refused, last := 0, make(chan struct{})
 	var cancels []func()
-	for i := range driver.MaxReads + 1 {
+	for i := range reading.MaxReads + 1 {
 		cancels = append(cancels, n.replica.ReadAlone(proto.ReadOptions{Level: ReadLocal, MinIndex: 1 << 60}, func(_ Index, err error) {
 			if errors.Is(err, ErrOverloaded) {
 				refused++
 			}
-			if i == driver.MaxReads {
+			if i == reading.MaxReads {
 				close(last)
 			}
 		}))

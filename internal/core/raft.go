@@ -220,8 +220,6 @@ func (c *Core) Step(now time.Duration, event Event) {
 		c.sendHeartbeats(now)
 	case MarkProposed:
 		c.handleMarkProposed()
-	case FloorProposed:
-		c.handleProposal(CommandsProposed{1, proto.FloorMark(c.Floor())})
 	case HandoverCancelled:
 		c.endHandover(e.Because)
 	case AppendLost:
@@ -518,6 +516,22 @@ func (c *Core) Info(action string, peer proto.NodeID, format string, args ...any
 func (c *Core) Warn(action string, peer proto.NodeID, format string, args ...any) {
 	c.Info(action, peer, format, args...)
 	c.out.LogLines[len(c.out.LogLines)-1].IsWarning = true
+}
+
+// Notes is what those who only read a [State] have to say to operators.
+type Notes struct {
+	LogLines []LogLine
+	Failure  error // stops the node
+}
+
+// TakeNotes moves them to the effects.
+func (c *Core) TakeNotes(n *Notes) {
+	if len(n.LogLines) > 0 {
+		c.out.LogLines, n.LogLines = append(c.out.LogLines, n.LogLines...), nil
+	}
+	if n.Failure != nil {
+		_, n.Failure = c.Fail(n.Failure), nil
+	}
 }
 
 // Fail stops the node because it cannot continue without breaking a promise. It returns the error of the node.

@@ -194,22 +194,9 @@ func (c *Core) SnapshotTaken(id proto.EntryID) {
 // SnapshotRemoved records that the node of a DurableStateMachine has no snapshot any more.
 func (c *Core) SnapshotRemoved() { c.snapshot = proto.EntryID{} }
 
-// CompactLog compacts the log up to the entry upTo. It stops earlier if followers in contact need the entries, but
-// not before keep.
-func (c *Core) CompactLog(now time.Duration, upTo, keep proto.Index) {
+// CompactLog compacts the log up to the entry upTo, or as far as it may.
+func (c *Core) CompactLog(upTo proto.Index) {
 	upTo = min(upTo, c.mayCompactUpTo())
-	for _, p := range c.peers {
-		needs := p.match
-		if p.transfer != nil {
-			needs = max(needs, p.transfer.id.Index)
-		} else if c.LacksCompacted(p) {
-			needs = c.snapshot.Index
-		}
-		mayContinue := needs >= c.log.Compacted().Index || !c.LacksCompacted(p)
-		if mayContinue && now < p.contact+c.settings.ElectionTimeout && !p.otherIncarnation {
-			upTo = min(upTo, max(needs, keep))
-		}
-	}
 	if term, ok := c.log.Term(upTo); ok && upTo > c.log.Compacted().Index {
 		c.log.Compact(proto.EntryID{Index: upTo, Term: term})
 	}

@@ -97,11 +97,6 @@ func (c *State) AwaitsDataQuorum(next proto.Configuration) bool {
 	return hasWitness && !slices.Equal(c.configuration.Incoming, next.Incoming) && c.heldIn(next) < c.commitIndex
 }
 
-// FloorProposed makes a leader append a mark with its [State.Floor] (rule 4).
-type FloorProposed struct{}
-
-func (FloorProposed) IsEvent() {}
-
 // NoteFloor lets a witness follow a mark in its log, whether that is committed or not. The log is the leader's up to the mark, and
 // the floor was committed before it was appended. A full witness could otherwise not take the entries that commit the mark.
 func (c *Core) NoteFloor(entry proto.LogEntry) {

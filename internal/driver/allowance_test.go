@@ -6,12 +6,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/raft/raft/internal/driver/part"
 	proto "github.com/raft/raft/internal/proto"
 )
 
 // logAllowance leaves some bytes between the logs of a host and their ceiling.
-func logAllowance(left int64) Allowance {
-	return Allowance{CacheBytes: 1 << 20, LogBytes: 1<<20 - left, LogCeiling: 1 << 20}
+func logAllowance(left int64) part.Allowance {
+	return part.Allowance{CacheBytes: 1 << 20, LogBytes: 1<<20 - left, LogCeiling: 1 << 20}
 }
 
 func TestLeaderStopsAtTheCeilingOfItsHostsLogs(t *testing.T) {

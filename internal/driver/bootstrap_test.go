@@ -331,7 +331,7 @@ func TestSnapshotReachesAFounderThatIsNamedLate(t *testing.T) {
 	r.propose("a", "x", "y", "z")
 	r.pass(heartbeatInterval)
 	covered := r.takeSnapshot("a")
-	r.core("a").CompactLog(r.now, covered, covered) // although a follower needs the entries
+	r.core("a").CompactLog(covered) // although a follower needs the entries
 	p := r.core("a").Peer("c")
 	r.passUntil(electionTimeout, "a chunk", func() bool { return p.Transfer() != nil && p.Transfer().IsBusy() })
 

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/pacing"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -17,7 +18,7 @@ func busyClusterWith(t *testing.T, tune func(*core.Settings)) *rig {
 	r := newTunedCluster(t, "a b c", tune)
 	r.elect("a")
 	r.commitAfter(0)
-	r.commitAfter(noticeDelay / 10)
+	r.commitAfter(pacing.NoticeDelay / 10)
 	return r
 }
 
@@ -34,8 +35,8 @@ func (r *rig) unannounced() int { return int(r.core("a").Commit() - r.core("b").
 
 func TestWithheldNoticeLeavesAfterItsDelay(t *testing.T) {
 	r := busyCluster(t)
-	require.Equal(t, r.now+noticeDelay, r.node("a").driver.Deadline())
-	r.now += noticeDelay - 1
+	require.Equal(t, r.now+pacing.NoticeDelay, r.node("a").driver.Deadline())
+	r.now += pacing.NoticeDelay - 1
 	r.do("a")
 	r.drain()
 	require.Equal(t, 1, r.unannounced())
@@ -51,19 +52,19 @@ func TestNoticeIsPromptWhileMembersForwardCalls(t *testing.T) {
 		r := busyCluster(t)
 		r.askAndDrain("b", "a", &proto.ForwardRequest{Kind: kind})
 		require.Equal(t, waits, r.unannounced() == 0, kind)
-		r.commitAfter(noticeDelay / 10)
+		r.commitAfter(pacing.NoticeDelay / 10)
 		require.Equal(t, waits, r.unannounced() == 0, kind)
 		require.Equal(t, r.core("a").Commit()-1, r.core("c").Commit(), "c has no callers")
 		r.pass(electionTimeout)
 		r.commitAfter(0)
-		r.commitAfter(noticeDelay / 10)
+		r.commitAfter(pacing.NoticeDelay / 10)
 		require.Equal(t, 1, r.unannounced(), kind)
 	}
 }
 
 func TestNoticeIsPromptIfTheCommitTookNoTime(t *testing.T) {
 	r := busyCluster(t)
-	r.now += noticeDelay / 10
+	r.now += pacing.NoticeDelay / 10
 	r.propose("a", "x")
 	r.drain()
 	require.Zero(t, r.unannounced())

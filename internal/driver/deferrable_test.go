@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/pacing"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -14,7 +15,7 @@ func writingLeader(t *testing.T) (*rig, *Driver) { return writingLeaderWith(t, n
 
 func writingLeaderWith(t *testing.T, tune func(*core.Settings)) (*rig, *Driver) {
 	r := busyClusterWith(t, tune)
-	r.now += noticeDelay / 10
+	r.now += pacing.NoticeDelay / 10
 	r.propose("a", "x")
 	r.now++
 	return r, r.node("a").driver

@@ -1,9 +1,20 @@
 package driver
 
 import (
-	"time"
-
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/compare"
+	"github.com/raft/raft/internal/driver/feed"
+	"github.com/raft/raft/internal/driver/leading"
+	"github.com/raft/raft/internal/driver/membership"
+	"github.com/raft/raft/internal/driver/part"
+	"github.com/raft/raft/internal/driver/peers"
+	"github.com/raft/raft/internal/driver/reading"
+	"github.com/raft/raft/internal/driver/rescue"
+	"github.com/raft/raft/internal/driver/restoring"
+	"github.com/raft/raft/internal/driver/sleep"
+	"github.com/raft/raft/internal/driver/space"
+	"github.com/raft/raft/internal/driver/standing"
+	"github.com/raft/raft/internal/driver/state"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/finding"
 )
@@ -11,211 +22,174 @@ import (
 // AwaitedEvent is an event whose outcome a caller waits for.
 type AwaitedEvent interface {
 	core.Event
-	Waiter() Done
+	Waiter() part.Done
 }
 
-// The events of the driver, in addition to those of the core.
+// The events of the driver itself, in addition to those of the core and of the parts.
 type (
-	// EntriesApplied reports that the state machine has applied the entries of the current task up to Index.
-	EntriesApplied struct {
-		Index proto.Index
-		Bytes int  // of applied entries that no earlier event has counted
-		Done  bool // the whole task is applied
-
-		Repeats []proto.Index // commands of sessions that were not executed, and that no earlier event has listed
-	}
-	// SnapshotRestored reports that the state machine has restored a snapshot.
-	SnapshotRestored struct {
-		ID     proto.EntryID
-		Size   uint64
-		Synced StateSynced // of a DurableStateMachine
+	// EntriesCompacted reports that the applier needs entries that are compacted.
+	EntriesCompacted struct {
+		Waiting []WaitingRun // the callers of its task that are not answered
 	}
 	// PartialRemoved reports that the store has carried out ImmediateEffects.DiscardPartialUpTo.
 	PartialRemoved struct{}
-	// ScrubDone reports the end of a pass over the files.
-	ScrubDone struct{ Damage error }
-	// OtherClustersFound lists the hosts that serve another cluster under the number of this node's group, sorted.
-	OtherClustersFound struct{ Hosts []proto.NodeID }
 	// HostFound replaces the findings about its host that hold for this node.
 	HostFound struct{ finding.Set }
-	// RepairAsked sets Driver.asksForRepair.
-	RepairAsked struct{ IsUnderWay bool }
 	// NodeFailed reports an error of a goroutine that stops the node.
 	NodeFailed struct{ Err error }
-	// SnapshotWritten reports the result of writing a captured state.
-	SnapshotWritten proto.WriteResult
 )
 
-func (*EntriesApplied) IsEvent()      {}
-func (BackupRequested) IsEvent()      {}
-func (StateCaptured) IsEvent()        {}
-func (ChangeCancelled) IsEvent()      {}
-func (ChangeRequested) IsEvent()      {}
-func (ChecksumComputed) IsEvent()     {}
-func (IncarnationRequested) IsEvent() {}
-func (NodeFailed) IsEvent()           {}
-func (*IntentAwaited) IsEvent()       {}
-func (IntentWaitCancelled) IsEvent()  {}
-func (JoinAsked) IsEvent()            {}
-func (JoinChanged) IsEvent()          {}
-func (LeaveRequested) IsEvent()       {}
-func (ObservationRequested) IsEvent() {}
-func (EntriesCompacted) IsEvent()     {}
-func (PartialRemoved) IsEvent()       {}
-func (ReadCancelled) IsEvent()        {}
-func (*ReadWait) IsEvent()            {}
-func (RepairAsked) IsEvent()          {}
-func (ResolveCancelled) IsEvent()     {}
-func (ResolveRequested) IsEvent()     {}
-func (RestoreFailed) IsEvent()        {}
-func (SnapshotRestored) IsEvent()     {}
-func (OtherClustersFound) IsEvent()   {}
-func (HostFound) IsEvent()            {}
-func (ScrubDone) IsEvent()            {}
-func (SnapshotRequested) IsEvent()    {}
-func (SnapshotWritten) IsEvent()      {}
-func (StateSynced) IsEvent()          {}
-func (TransferRequested) IsEvent()    {}
-func (*RestoreCall) IsEvent()         {}
-func (RestoreCancelled) IsEvent()     {}
-func (StagingChanged) IsEvent()       {}
-func (BackupChecked) IsEvent()        {}
-func (PieceRead) IsEvent()            {}
+func (EntriesCompacted) IsEvent() {}
+func (PartialRemoved) IsEvent()   {}
+func (HostFound) IsEvent()        {}
+func (NodeFailed) IsEvent()       {}
 
-// handle handles one event. Events for the core are checked first and then passed on.
-func (d *Driver) handle(now time.Duration, event core.Event) {
+// handle passes an event to whatever it concerns.
+func (d *Driver) handle(event core.Event) {
+	t := &d.turn
 	switch e := event.(type) {
 	case *core.RequestReceived:
-		d.receiveRequest(now, e)
+		d.receiveRequest(e)
 	case *core.ResponseReceived:
-		d.receiveResult(now, e)
+		d.receiveResult(e)
 	case core.AppendLost:
-		d.handleAppendLost(now, e)
-	case core.ProcessPaused:
-		d.excusePause(now, e.Late)
-		d.step(now, event)
+		d.noteAppendLost(e)
 	case core.SaveDone:
-		d.handleSaveDone(now)
-	case *EntriesApplied:
-		d.applied = e.Index
-		d.feed.repeats.Add(e.Index, e.Repeats)
-		d.applying, d.compaction.fresh = !e.Done, false
-		d.advanceMark(e.Bytes)
-		d.finishBatches()
-	case SnapshotRestored:
-		d.handleRestored(e)
-		d.finishBatches()
-	case EntriesCompacted:
-		d.handleEntriesCompacted(e)
-	case RestoreFailed:
-		d.handleRestoreFailed(now, e.Err)
-	case StateCaptured:
-		d.handleCaptured(now, e)
-	case ChecksumComputed:
-		d.applying = false
-		d.handleChecksumComputed(now, e)
-	case StateSynced:
-		d.handleSynced(now, e)
-	case RestoreSynced:
-		d.noteDurable(e.StateSynced)
-	case FilesRemoved:
-		d.handleFilesRemoved()
-	case StreamSpooled:
-		d.handleSpooled(now, e)
-	case StreamClosed:
-		d.stream.phase = streamClosed
+		d.noteSaved()
 	case core.ChunkStored:
 		if e.Complete != nil && e.Next > 0 {
-			d.compaction.size, d.pin.received = e.Next, e.Next
+			d.state.NoteReceived(e.Next)
+			d.room.NoteReceived(e.Next)
 		}
-		d.step(now, e)
+		d.step(e)
 	case core.ChunkRead:
-		d.handleChunkRead(now, e)
-	case SnapshotWritten:
-		d.handleSnapshotWritten(now, e)
-	case SnapshotRequested:
-		d.handleSnapshotRequested(e)
-	case BackupRequested:
-		d.handleBackupRequested(e)
-	case ChangeRequested:
-		d.handleChangeRequested(now, e)
-	case ChangeCancelled:
-		d.handleChangeCancelled(e)
-	case IncarnationRequested:
-		d.handleIncarnationRequested(now, e)
-	case ObservationRequested:
-		d.handleObservationRequested(now, e)
-	case *IntentAwaited:
-		d.handleIntentAwaited(now, e)
-	case IntentWaitCancelled:
-		d.handleIntentWaitCancelled(e)
-	case SpaceMeasured:
-		d.handleSpaceMeasured(now, proto.DiskSpace(e))
-	case SpaceChanged:
-		d.space.FilesChanged()
-	case NoticeReceived:
-		d.handleNotice(now, proto.RoutedNotice(e))
-	case PeerReturned:
-		d.handlePeerReturned(now, e)
-	case OlderDropped:
-		d.handleOlderDropped(now, e)
-	case SaveRefused:
-		d.handleSaveRefused(e.Batch)
+		d.state.NoteChunk(t, e)
+		d.step(e)
+	case core.ProcessPaused:
+		excusePause(t, e.Late)
+		d.leading.ExcusePause(t.Now, e.Late)
+		d.step(e)
+	case EntriesCompacted:
+		d.noteCompacted(e)
 	case PartialRemoved:
-	case OtherClustersFound:
-		d.handleOtherClustersFound(e)
 	case HostFound:
 		d.hostFindings = e.Set
-	case ScrubDone:
-		d.handleScrubDone(now, e)
-	case ReadDamaged:
-		d.handleReadDamaged(now, e)
-	case DamageReplaced:
-		d.handleDamageReplaced(now, e)
-	case JoinAsked:
-		d.handleJoinAsked(e)
-	case JoinChanged:
-		d.reconfiguration.hasJoined = e.IsOver
-	case AddressInUse:
-		d.addresses.RecordInUse(e.ID, e.Address)
-	case InitialMembersNamed:
-		d.addresses.RecordInitialMembers(e.Members)
-	case RepairAsked:
-		d.asksForRepair = e.IsUnderWay
-	case TransferRequested:
-		d.handleTransferRequested(now, e)
-	case LeaveRequested:
-		d.handleLeaveRequested(now, e)
-	case *ReadWait:
-		d.handleRead(now, e)
-	case ReadCancelled:
-		d.handleReadCancelled(e)
-	case ResolveRequested:
-		d.handleResolveRequested(e)
-	case ResolveCancelled:
-		d.handleResolveCancelled(e)
-	case *FeedWait:
-		d.handleFeedWait(e)
-	case FeedCancelled:
-		d.handleFeedCancelled(e)
-	case Examined:
-		d.handleExamined(e)
-	case RetainRequested:
-		d.handleRetainRequested(e)
-	case *RestoreCall:
-		d.handleRestoreCall(e)
-	case RestoreCancelled:
-		d.failRestore(e.Call, e.Cause)
-	case StagingChanged:
-		d.staging.count = max(0, d.staging.count+e.By) // it may have begun on an earlier disk
-		d.staging.until = now + d.core.ElectionTimeout()
-	case BackupChecked:
-		d.handleBackupChecked(e)
-	case PieceRead:
-		d.handlePieceRead(e)
 	case NodeFailed:
-		_ = d.core.Fail(e.Err)
+		t.Fail(e.Err)
+
+	case *state.EntriesApplied:
+		t.Applied = e.Index
+		d.feed.NoteApplied(e.Index, e.Repeats)
+		d.state.NoteApplied(e, d.room.Pressure(t, d.state.Stored(t)))
+		d.commands.finish(t.Finished())
+	case state.Restored:
+		d.noteRestored(e)
+	case state.RestoreFailed:
+		d.state.NoteRestoreFailed(t, e.Err)
+	case state.Captured:
+		d.noteCaptured(e)
+	case state.Written:
+		d.noteWritten(e)
+	case state.Synced:
+		d.noteSynced(e)
+	case state.RestoreSynced:
+		d.noteDurable(e.Synced)
+	case state.FilesRemoved:
+		d.state.NoteRemoved()
+		d.room.FilesChanged()
+	case state.StreamSpooled:
+		d.state.NoteSpooled(t.Now, e)
+	case state.StreamClosed:
+		d.state.NoteWritten(t, state.Written{})
+	case state.SnapshotRequested:
+		d.state.RequestSnapshot(t, e.Done)
+	case state.BackupRequested:
+		d.state.RequestBackup(t, e.Target)
+	case compare.ChecksumComputed:
+		d.state.EndTask()
+		d.record(d.comparison.Publish(t, e))
+
+	case space.Measured:
+		d.noteMeasured(proto.DiskSpace(e))
+	case space.Changed:
+		d.room.FilesChanged()
+	case space.OlderDropped:
+		d.room.NoteDropped(t, e)
+	case space.SaveRefused:
+		d.room.NoteRefused(e.Batch)
+	case rescue.ScrubDone:
+		d.damage.NoteScrub(t, e.Damage)
+	case rescue.ReadDamaged:
+		d.damage.NoteRead(t, e.Read)
+	case rescue.RepairAsked:
+		d.damage.NoteRepairAsked(e.IsUnderWay)
+
+	case membership.ChangeRequested:
+		d.members.Change(d.memberFacts(), e)
+		d.changeMembers()
+	case membership.ChangeCancelled:
+		d.members.Cancel(t, e.ID)
+	case membership.IncarnationRequested:
+		d.members.Ask(t, e)
+	case membership.ObservationRequested:
+		d.members.Observe(d.memberFacts(), e)
+		d.changeMembers()
+	case *membership.IntentAwaited:
+		d.members.Await(t, e)
+	case membership.IntentWaitCancelled:
+		d.members.CancelWait(e.Wait)
+	case standing.JoinChanged:
+		d.standing.NoteJoin(e.IsOver)
+	case leading.TransferRequested:
+		d.leading.Request(t, e)
+		d.resumeTransfer()
+
+	case peers.JoinAsked:
+		d.peers.NoteJoinAsked(t, e)
+	case peers.AddressInUse:
+		d.peers.NoteInUse(e)
+	case peers.InitialMembersNamed:
+		d.peers.NoteInitialMembers(e.Members)
+	case peers.OtherClustersFound:
+		d.peers.NoteOtherClusters(t, e.Hosts)
+	case sleep.NoticeReceived:
+		d.receiveNotice(proto.RoutedNotice(e))
+	case sleep.PeerReturned:
+		d.sleep.BeginRollCall(t, e)
+
+	case *reading.Wait:
+		if lacksLeader := d.reads.Start(d.readFacts(), e); lacksLeader {
+			d.leading.Hurry(t)
+		}
+	case reading.Cancelled:
+		d.reads.Cancel(e.Wait)
+	case *reading.Resolution:
+		d.reads.Resolve(t, e)
+	case reading.ResolveCancelled:
+		d.reads.CancelResolution(e.Resolution)
+	case *feed.Wait:
+		d.feed.Start(t, e)
+	case feed.Cancelled:
+		d.feed.Cancel(e.Wait)
+	case feed.Examined:
+		d.feed.NoteExamined(t, e)
+	case feed.RetainRequested:
+		d.feed.Retain(t, e)
+
+	case *restoring.Call:
+		d.restore.Start(t, e)
+	case restoring.Cancelled:
+		d.restore.Fail(t, e.Call, e.Cause)
+	case restoring.StagingChanged:
+		d.restore.NoteStaging(t, e.By)
+	case restoring.BackupChecked:
+		d.state.EndTask()
+		d.room.FilesChanged() // the state machine may have used the volume
+		d.restore.NoteChecked(t, e)
+	case restoring.PieceRead:
+		d.restore.NotePiece(t, e)
+
 	default:
-		d.step(now, event)
+		d.step(event)
 	}
 }

@@ -6,6 +6,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/raft/raft/internal/driver/membership"
+	"github.com/raft/raft/internal/driver/part"
+	"github.com/raft/raft/internal/driver/rescue"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/test/testenv"
 )
@@ -32,7 +35,7 @@ type intentStep struct {
 func intentSteps() []intentStep {
 	steps := []intentStep{
 		{"another leader", (*intentScenario).changeLeader},
-		{"the consent to a repair expires", func(s *intentScenario) { s.pass((repairConsentTimeouts + 1) * electionTimeout) }},
+		{"the consent to a repair expires", func(s *intentScenario) { s.pass((membership.RepairConsentTimeouts + 1) * electionTimeout) }},
 	}
 	for _, call := range []intentStep{
 		{"promote", (*intentScenario).promote}, {"demote", (*intentScenario).demote},
@@ -48,14 +51,14 @@ func intentSteps() []intentStep {
 func (s *intentScenario) slot() proto.Slot { return s.core(s.leader()).Configuration().Slot("c") }
 
 func (s *intentScenario) other() proto.NodeID {
-	return Without([]proto.NodeID{"a", "b"}, s.leader())[0]
+	return part.Without([]proto.NodeID{"a", "b"}, s.leader())[0]
 }
 
 func (s *intentScenario) changeLeader() {
 	next := s.other()
 	s.restart(s.leader())
 	s.passUntil(10*electionTimeout, "the next leader", func() bool {
-		for _, id := range Without(s.ids, next) {
+		for _, id := range part.Without(s.ids, next) {
 			if s.up(id) && s.core(id).Role() != proto.Leader {
 				renewWait(s.core(id), s.now)
 			}
@@ -71,8 +74,8 @@ func (s *intentScenario) interrupt() {
 	s.changeLeader()
 }
 
-// recordIndex returns a Done that records the entry of an acknowledged change.
-func recordIndex(entry *proto.Index) Done {
+// recordIndex returns a part.Done that records the entry of an acknowledged change.
+func recordIndex(entry *proto.Index) part.Done {
 	return func(index proto.Index, err error) {
 		if err == nil {
 			*entry = index
@@ -80,7 +83,7 @@ func recordIndex(entry *proto.Index) Done {
 	}
 }
 
-func (s *intentScenario) want(e ChangeRequested, entry *proto.Index) {
+func (s *intentScenario) want(e membership.ChangeRequested, entry *proto.Index) {
 	e.Done = recordIndex(entry)
 	s.do(s.leader(), e)
 }
@@ -88,25 +91,25 @@ func (s *intentScenario) want(e ChangeRequested, entry *proto.Index) {
 func (s *intentScenario) promote() {
 	if c := s.slot(); c.Role == proto.Learner {
 		s.demoted = 0
-		s.want(UpdateChange(c.Member, c.Intent.WithRole(proto.Voter, proto.FallbackRetry)), &s.promoted)
+		s.want(membership.UpdateChange(c.Member, c.Intent.WithRole(proto.Voter, proto.FallbackRetry)), &s.promoted)
 	}
 }
 
 func (s *intentScenario) demote() {
 	s.promoted = 0
-	s.want(ChangeRequested{Changes: []proto.MemberChange{s.demotes("c")}}, &s.demoted)
+	s.want(membership.ChangeRequested{Changes: []proto.MemberChange{s.demotes("c")}}, &s.demoted)
 }
 
 func (s *intentScenario) remove() {
 	s.promoted = 0
-	s.want(ChangeRequested{Changes: []proto.MemberChange{removes("c")}}, &s.removed)
+	s.want(membership.ChangeRequested{Changes: []proto.MemberChange{removes("c")}}, &s.removed)
 }
 
 // requestRepair makes c ask for consent to a repair. It keeps answering, and may give its disk up at any moment.
 func (s *intentScenario) requestRepair() {
 	if c := s.slot(); c.IsMember() {
-		s.do("c", RepairAsked{IsUnderWay: true})
-		s.want(ConsentToRepair(c), &s.repairAllowed)
+		s.do("c", rescue.RepairAsked{IsUnderWay: true})
+		s.want(membership.ConsentToRepair(c), &s.repairAllowed)
 	}
 }
 
@@ -129,12 +132,12 @@ func (s *intentScenario) end() {
 	}
 	pause := 3 * heartbeatInterval
 	if s.slot().Intent.Stage == proto.StageMayRepair {
-		pause += repairConsentTimeouts * electionTimeout
+		pause += membership.RepairConsentTimeouts * electionTimeout
 	}
 	s.pass(pause)
 	s.check()
 	s.repairAllowed = 0
-	s.do("c", RepairAsked{})
+	s.do("c", rescue.RepairAsked{})
 	s.pass(2 * electionTimeout)
 	s.check()
 	c := s.slot()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver/fitness"
+	"github.com/raft/raft/internal/driver/state"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/test/inside"
@@ -151,6 +152,7 @@ func isOfProto(t reflect.Type) bool {
 // and here waits have no length.
 func (m *exploredNode) resume() *process {
 	d, disk := inside.Copy(copier, m.driver), m.storage.hardState.Incarnation
+	d.turn.State = &d.core.State                                    // the copier knows no pointer into a value
 	inside.Each(d, func(random *rand.PCG) { random.Seed(1, disk) }) // the number of a founding depends on its leader
 	inside.Each(d, func(b *fitness.Backlog) { *b = noBacklog })
 	return &process{driver: d, now: m.now, storage: m.storage, saving: m.saving, applied: m.applied, removed: m.removed, disk: disk}
@@ -353,7 +355,7 @@ func (p *process) followUp() []core.Event {
 	if task := p.work.Apply; task != nil {
 		p.broken = cmp.Or(p.broken, appliedInOrder(p, task))
 		p.applied = task.Last
-		events = append(events, &EntriesApplied{Index: task.Last, Done: true})
+		events = append(events, &state.EntriesApplied{Index: task.Last, Done: true})
 	}
 	for _, r := range p.work.Reads {
 		entries, err := p.storage.Entries(r.First, r.Last, r.MaxBytes)

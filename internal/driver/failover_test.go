@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/part"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -76,12 +77,12 @@ func TestPostponedSurvivorsNeedOneElection(t *testing.T) {
 	term, survivors := r.core("a").Term(), r.ids[1:]
 	r.crash("a")
 	for _, id := range survivors {
-		r.driver(id).Allow(Allowance{LacksElectionSlot: true})
+		r.driver(id).Allow(part.Allowance{LacksElectionSlot: true})
 		r.reportLeaderEnded(id)
 	}
 	r.pass(3 * electionTimeout)
 	for _, id := range survivors {
-		r.driver(id).Allow(Allowance{})
+		r.driver(id).Allow(part.Allowance{})
 		r.do(id)
 	}
 	for _, p := range r.inFlight {

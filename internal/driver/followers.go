@@ -5,88 +5,94 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
-	"github.com/raft/raft/internal/driver/fitness"
+	"github.com/raft/raft/internal/driver/catchup"
+	"github.com/raft/raft/internal/driver/part"
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// tenure is what a driver knows only while its node leads.
-type tenure struct {
-	followers []*follower // one for each progress of the core, in its order
-	electedAt time.Duration
+// What a leader records of its followers, for all parts to read.
 
-	service service
-	offered core.HandoverRequested // the last handover that no caller has asked for, until that has failed
-
-	notice commitNotice // when followers learn the commit index
-	spare  spareBatch   // when followers get entries that a commit does not need them for
-
-	care witnessCare
-
-	proposed proto.Index // its last command
-
-	recompare   bool // a diverged member may have been healed by a restart, so states are compared early
-	hasNewState bool // a follower may have restarted since the last mark
-}
-
-// follower is what a leader knows about a member beyond its progress.
-type follower struct {
-	*core.Progress
-
-	// As it last reported.
-	penalty      fitness.Penalty
-	isFull       bool            // it has no disk space for commands
-	space        uint64          // see HeartbeatResponse.Room
-	restoreSpace uint64          // see HeartbeatResponse.RestoreRoom
-	lastKind     proto.EntryKind // the last kind of entries that it understands; 0 until it has answered
-	version      versionDigest
-	isHasty      bool // it has a shorter election timeout than this leader
-	pace         pace
-	cannotCall   bool // this leader
-
-	attempts attempts
-	hold     hold
-	state    followerState
-	shortcut shortcut
-
-	mayHaveRestarted bool          // a message to it has failed since
-	shortUntil       time.Duration // see [Driver.sharesShortage]
-	pausedUntil      time.Duration // it had no disk space for the last entries
-	slack            time.Duration // how much older its contact may be, because it is heard only as often as pulses go
-	advancedAt       time.Duration // when its match index last grew
-	excusedUntil     time.Duration // its silence counts from then, see [Driver.deadAt]
-	promptUntil      time.Duration // see [Driver.expectWaiters]
-	isSpare          bool          // the last commit did not need it, see [spareBatch]
-
-	isAbsent, hasReturned bool // see [Driver.noteAbsences]
-}
-
-func (d *Driver) follower(id proto.NodeID) *follower {
-	for _, p := range d.followers {
-		if p.ID() == id {
-			return p
-		}
-	}
-	return nil
-}
-
-// updateFollowers follows a change of the core's peers. A member that the core begins anew with is new here too.
-func (d *Driver) updateFollowers() {
-	peers := d.core.Peers()
-	if slices.EqualFunc(d.followers, peers, func(f *follower, p *core.Progress) bool { return f.Progress == p }) {
+// followPeers follows a change of the core's peers. A member that the core begins anew with is new here too.
+func followPeers(t *part.Turn) {
+	peers := t.Peers()
+	if slices.EqualFunc(t.Followers, peers, func(f *part.Follower, p *core.Progress) bool { return f.Progress == p }) {
 		return
 	}
-	followers := make([]*follower, len(peers))
+	followers, seat := make([]*part.Follower, len(peers)), 0
 	for i, p := range peers {
-		if followers[i] = d.follower(p.ID()); followers[i] == nil || followers[i].Progress != p {
-			followers[i] = &follower{Progress: p}
+		if followers[i] = t.Follower(p.ID()); followers[i] == nil || followers[i].Progress != p {
+			for slices.ContainsFunc(t.Followers, func(f *part.Follower) bool { return f.Seat == seat }) {
+				seat++
+			}
+			followers[i], seat = &part.Follower{Progress: p, Seat: seat}, seat+1
 		}
 	}
-	d.followers = followers
+	t.Followers = followers
 }
 
-// quorumValue returns the largest value that a majority has reached, if own is that of this node.
-func (d *Driver) quorumValue(own uint64, of func(*follower) uint64) uint64 {
-	return d.core.QuorumValue(own, func(p *core.Progress) uint64 { return of(d.follower(p.ID())) })
+// excusePause keeps a time in which this process stood still from counting against the followers.
+func excusePause(t *part.Turn, pause time.Duration) {
+	for _, p := range t.Followers {
+		p.ExcusedUntil = min(t.Now, max(p.Contact(), p.ExcusedUntil)+pause)
+	}
 }
 
-func (d *Driver) lacksCompacted(p *follower) bool { return d.core.LacksCompacted(p.Progress) }
+// noteFailure records that a message of a term has not reached a follower.
+func noteFailure(t *part.Turn, to proto.NodeID, term proto.Term) {
+	if p := t.Follower(to); p != nil && term == t.Term() {
+		p.MayHaveRestarted = true
+	}
+}
+
+// shortageTimeouts is for how many election timeouts a follower that was full is expected to be so again.
+const shortageTimeouts = 10
+
+func noteFullness(t *part.Turn, p *part.Follower, isFull bool) {
+	if p.IsFull = isFull; isFull {
+		p.ShortUntil = t.Now + shortageTimeouts*t.ElectionTimeout()
+	}
+}
+
+// noteAck takes back what a follower has no space for. It is offered again with the next heartbeat.
+func (d *Driver) noteAck(p *part.Follower, lacksSpace bool) {
+	if p.PausedUntil = 0; lacksSpace {
+		noteFullness(&d.turn, p, true)
+		p.RestoreRoom, p.PausedUntil = min(p.RestoreRoom, 1), d.turn.Now+d.turn.HeartbeatInterval()
+		d.step(core.EntriesDeclined{By: p.ID()})
+	}
+}
+
+// followTransfer follows the beginning and the end of a transfer. A follower that has got its snapshot lacks its state, until it says
+// otherwise. After two failures in a row a stream waits as long as the last one took, because the follower may never have the space for it.
+func followTransfer(t *part.Turn, p *part.Follower) {
+	switch a := &p.Attempts; {
+	case a.Present == p.Transfer():
+	case a.Present == nil:
+		a.Present, a.Since = p.Transfer(), t.Now
+	case p.Match() >= a.Present.Index():
+		*a, p.Machine = part.Attempts{}, part.Machine{IsKnown: true, IsLacking: true, Round: t.Round()}
+	default:
+		pause := t.ElectionTimeout()
+		if a.HasFailed {
+			pause = max(pause, t.Now-a.Since)
+		}
+		*a = part.Attempts{HasFailed: a.Present.IsStreamed(), Took: t.Now - a.Since, RetryAt: t.Now + pause}
+	}
+}
+
+// advanceCatchUp decides about the snapshot of a follower, after a batch of steps.
+func (d *Driver) advanceCatchUp(p *part.Follower) {
+	t := &d.turn
+	if followTransfer(t, p); p.Transfer() != nil {
+		ends, givesWay := catchup.Yields(t, p, d.state.EndsStream(d.stateFacts()))
+		if ends {
+			d.step(core.TransferAbandoned{To: p.ID(), RetryAt: t.Now + t.ElectionTimeout()})
+		}
+		if givesWay { // so it has not failed
+			p.Attempts.Present = nil
+		}
+	}
+	if releasesLog := d.catchUp.Advance(t, p, catchup.Log{Sizes: d.state.Sizes(), SnapshotBytes: d.state.Settings().SnapshotBytes}); releasesLog {
+		d.trimCovered()
+	}
+}

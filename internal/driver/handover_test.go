@@ -1,46 +1,47 @@
 package driver
 
 import (
-	"slices"
+	"errors"
 	"testing"
-	"time"
 
-	"github.com/stretchr/testify/require"
-
+	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/rescue"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/stretchr/testify/require"
 )
 
-// withReason adds a reason to the table, for one test. So that test cannot be parallel.
-func withReason(t *testing.T, r handoverReason) {
-	before := handoverReasons
-	t.Cleanup(func() { handoverReasons = before })
-	handoverReasons = append(slices.Clip(before), r)
-}
-
-// reasonOf returns a fact that holds only for one node.
-func reasonOf(id proto.NodeID) func(*Driver, time.Duration) string {
-	return func(d *Driver, _ time.Duration) string { return factIf(d.core.ID() == id, "it is tired") }
-}
-
-func only(id proto.NodeID) func(*Driver, time.Duration, *follower) bool {
-	return func(_ *Driver, _ time.Duration, p *follower) bool { return p.ID() == id }
-}
-
-func TestReasonWithoutSuccessorStepsDown(t *testing.T) {
-	withReason(t, handoverReason{name: "test", fact: reasonOf("a"), first: 1, abstains: true})
-	r := newCluster(t, "a b c")
+// withDamagedLeader returns a cluster whose leader needs a repair. Its followers answer heartbeats, and never have the whole log.
+func withDamagedLeader(t *testing.T) *rig {
+	r := newTunedCluster(t, "a b c", func(s *core.Settings) { s.Repairs = true })
 	r.elect("a")
-	r.passUntil(2*electionTimeout, "a steps down", func() bool { return r.core("a").Role() != proto.Leader })
-	require.Greater(t, r.core("a").ElectionDeadline(), r.now+4*electionTimeout)
+	r.pass(electionTimeout)
+	r.stall("b")
+	r.stall("c")
+	r.propose("a", "x")
+	r.do("a", rescue.ScrubDone{Damage: errors.New("a bit has flipped")})
+	require.NotNil(t, r.core("a").Handover())
+	return r
 }
 
 func TestAttemptPausesEveryReasonThatApplies(t *testing.T) {
-	withReason(t, handoverReason{name: "urgent", fact: reasonOf("a"), accepts: only("c"), first: 1, pause: 4})
-	withReason(t, handoverReason{name: "other", fact: reasonOf("a"), accepts: only("c"), first: 1, pause: 4})
-	r := newCluster(t, "a b c")
-	r.elect("a")
-	r.stall("c") // it answers heartbeats, and never has the whole log
-	r.propose("a", "x")
-	r.pass(12 * electionTimeout)
+	r := withDamagedLeader(t)
+	r.pass(electionTimeout * 3 / 2)
+	require.Nil(t, r.core("a").Handover())
+	r.pass(2 * electionTimeout)
+	r.do("a", rescue.RepairAsked{IsUnderWay: true}) // that makes it unready too
+	require.Equal(t, 2, r.timesLogged("a", "give up leadership"))
+	r.pass(3 * electionTimeout)
+	require.Equal(t, 2, r.timesLogged("a", "give up leadership"), "the pause after the first has ended meanwhile")
+	r.pass(2 * electionTimeout)
 	require.Equal(t, 3, r.timesLogged("a", "give up leadership"))
+}
+
+func TestHandoverThatIsNotSentEndsWithItsReason(t *testing.T) {
+	r := withDamagedLeader(t)
+	r.do("a", rescue.ScrubDone{})
+	require.Nil(t, r.core("a").Handover())
+	r.resume("b")
+	r.resume("c")
+	r.pass(3 * electionTimeout)
+	require.Equal(t, proto.Leader, r.core("a").Role())
 }

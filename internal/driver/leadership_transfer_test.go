@@ -5,6 +5,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/leading"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -94,7 +96,7 @@ func TestTransferAfterOneThatFailed(t *testing.T) {
 	r.elect("a")
 	r.hold("a", "b")
 	first, second := r.transfer("a", "b"), new(decision)
-	r.do("a", timeoutNowAnswered("b", 2, nil, proto.ErrUnreachable), TransferRequested{To: "c", Done: second.end(t)})
+	r.do("a", timeoutNowAnswered("b", 2, nil, proto.ErrUnreachable), leading.TransferRequested{To: "c", Done: second.end(t)})
 	require.ErrorIs(t, first.err, proto.ErrTransferFailed)
 	r.drain()
 	require.Equal(t, proto.Leader, r.core("c").Role())
@@ -146,11 +148,11 @@ func TestSuccessorHasTheLastEntry(t *testing.T) {
 // A leader hands over only to a voter that has answered it. Right after an election all peers seem to be in
 // contact.
 func TestSuccessorMustHaveAnswered(t *testing.T) {
-	r := leading(t, nodeState{log: "1 1", term: 2}) // by the vote of a
+	r := withLeader(t, nodeState{log: "1 1", term: 2}) // by the vote of a
 	r.transfer("b", "")
 	require.Equal(t, proto.NodeID("a"), r.core("b").Handover().To())
 
-	r = leading(t, nodeState{log: "1 1", term: 2})
+	r = withLeader(t, nodeState{log: "1 1", term: 2})
 	r.do("b", heartbeatAnswered("a", 3, &proto.HeartbeatResponse{Term: 3, Incarnation: 0xbad}, nil))
 	require.ErrorIs(t, r.transfer("b", "").err, proto.ErrTransferFailed)
 	r.acknowledge("b", "c", 1)
@@ -163,7 +165,9 @@ func TestLeaderPrefersASuccessorThatHasNotDiverged(t *testing.T) {
 	for diverged, other := range map[proto.NodeID]proto.NodeID{"b": "c", "c": "b"} {
 		r := withJoiners(t, "a b c", "d")
 		r.pass(heartbeatInterval)
-		r.driver("a").comparison.diverged = []proto.NodeID{diverged}
-		require.Equal(t, other, r.driver("a").bestSuccessor(r.now))
+		d := r.driver("a")
+		d.turn.Differing = []proto.NodeID{diverged}
+		d.leading.Request(&d.turn, leading.TransferRequested{})
+		require.Equal(t, core.HandoverRequested{To: other}, d.leading.Resume(&d.turn))
 	}
 }

@@ -241,14 +241,14 @@ func TestQuestionsAreForTheStrictest(t *testing.T) {
 	r.readIndex("b")
 	asked := takeSent[*proto.ForwardRequest](r, "b", "a")
 	require.Len(t, asked, 1)
-	require.Equal(t, proto.ReadLinearizable, readOptionsIn(asked[0]).Level)
+	require.Equal(t, []byte{byte(proto.ReadLinearizable)}, asked[0].Payload)
 	r.readIndex("b")
 	r.readAs("b", proto.ReadOptions{Level: proto.ReadConfirmed})
 	r.readIndex("b")
 	r.do("b", forwardAnswered("a", asked[0], &proto.ForwardResponse{Index: 2}, nil))
 	asked = takeSent[*proto.ForwardRequest](r, "b", "a")
 	require.Len(t, asked, 1)
-	require.Equal(t, proto.ReadConfirmed, readOptionsIn(asked[0]).Level)
+	require.Equal(t, []byte{byte(proto.ReadConfirmed)}, asked[0].Payload)
 }
 
 // LS5: an answer that may rely on the leader's lease does not serve ReadConfirmed, whatever its MaxStaleness.

@@ -92,7 +92,7 @@ func TestLeaderThatLostCommittedEntriesStopsTheFollower(t *testing.T) {
 //
 // Scenario W6.
 func TestAcknowledgementBeyondTheLogIsIgnored(t *testing.T) {
-	r := leading(t, nodeState{log: "1 1", term: 2})
+	r := withLeader(t, nodeState{log: "1 1", term: 2})
 	r.finishWrite("b")
 	r.acknowledge("b", "a", 4)
 	require.True(t, r.logged("b", "ignore acknowledgement"))

@@ -6,13 +6,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/membership"
 	proto "github.com/raft/raft/internal/proto"
 )
 
 // awaitDispensable asks a leader whether a member may give its disk up.
 func (r *rig) awaitDispensable(leader, id proto.NodeID) *decision {
 	o := new(decision)
-	r.do(leader, ObservationRequested{ID: id, Goal: QuorumWithout, Done: o.end(r.t)})
+	r.do(leader, membership.ObservationRequested{ID: id, Goal: membership.QuorumWithout, Done: o.end(r.t)})
 	return o
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/membership"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/test/testenv"
 )
@@ -165,9 +166,9 @@ func TestNewcomerWhoseDiskHangs(t *testing.T) {
 	r.heal()
 	first := r.awaitVoter("a", "d")
 	var others, cancellations []core.Event
-	for range maxIntentWaits - 1 {
-		w := &IntentAwaited{ID: "d", Role: proto.Voter, Done: new(decision).end(t)}
-		others, cancellations = append(others, w), append(cancellations, IntentWaitCancelled{w})
+	for range membership.MaxIntentWaits - 1 {
+		w := &membership.IntentAwaited{ID: "d", Role: proto.Voter, Done: new(decision).end(t)}
+		others, cancellations = append(others, w), append(cancellations, membership.IntentWaitCancelled{Wait: w})
 	}
 	r.do("a", others...)
 	require.ErrorIs(t, r.awaitVoter("a", "d").err, proto.ErrChangeInProgress)
@@ -310,8 +311,8 @@ func TestBothHalvesMustAgree(t *testing.T) {
 func TestOneChangeAtATime(t *testing.T) {
 	r := withJoiners(t, "a b c", "d e")
 	first, second := new(decision), new(decision)
-	r.do("a", ChangeRequested{Changes: []proto.MemberChange{r.adds("d")}, Done: first.end(t)},
-		ChangeRequested{Changes: []proto.MemberChange{r.adds("e")}, Done: second.end(t)})
+	r.do("a", membership.ChangeRequested{Changes: []proto.MemberChange{r.adds("d")}, Done: first.end(t)},
+		membership.ChangeRequested{Changes: []proto.MemberChange{r.adds("e")}, Done: second.end(t)})
 	r.answerDiskQueries("a")
 	require.ErrorIs(t, second.err, proto.ErrChangeInProgress)
 	require.False(t, first.ended)
@@ -324,7 +325,7 @@ func TestOneChangeAtATime(t *testing.T) {
 	acknowledged := appendAnswered("b", 2, &proto.AppendResponse{Term: 2, Success: true, Match: 3, Incarnation: r.node("b").incarnation})
 	joiner := appendAnswered("d", 2, &proto.AppendResponse{Term: 2, Success: true, Match: 3, Incarnation: r.node("d").incarnation})
 	third := new(decision)
-	r.do("a", acknowledged, joiner, ChangeRequested{Expected: 3, Changes: []proto.MemberChange{r.adds("e")}, Done: third.end(t)})
+	r.do("a", acknowledged, joiner, membership.ChangeRequested{Expected: 3, Changes: []proto.MemberChange{r.adds("e")}, Done: third.end(t)})
 	require.Equal(t, decision{true, 3, nil}, *first)
 	r.heal()
 	r.pass(heartbeatInterval)
@@ -395,7 +396,7 @@ func TestChangeEndsAlthoughTheNextBeginsInTheSameTurn(t *testing.T) {
 	r.drain()
 	require.False(t, first.ended)
 	acknowledged := appendAnswered("b", 2, &proto.AppendResponse{Term: 2, Success: true, Match: 3, Incarnation: r.node("b").incarnation})
-	r.do("a", acknowledged, ChangeRequested{Changes: []proto.MemberChange{removes("c")}, Done: second.end(t)})
+	r.do("a", acknowledged, membership.ChangeRequested{Changes: []proto.MemberChange{removes("c")}, Done: second.end(t)})
 	require.Equal(t, decision{true, 3, nil}, *first)
 	r.heal()
 	r.pass(heartbeatInterval)

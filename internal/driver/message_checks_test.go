@@ -3,6 +3,7 @@ package driver
 import (
 	"fmt"
 	"math"
+	"reflect"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -69,7 +70,7 @@ func TestWaitingNodeBoundsItsRecordOfCallers(t *testing.T) {
 			Term: 2, Configuration: 1}
 		r.do("d", &core.RequestReceived{Request: h, Respond: func(proto.PeerResponse, error) {}})
 	}
-	require.Less(t, len(r.node("d").driver.loggedAt), 1000)
+	require.Less(t, reflect.ValueOf(r.driver("d").peers).FieldByName("refusals").FieldByName("loggedAt").Len(), 1000)
 }
 
 // L12: a request whose header does not match this node is refused.

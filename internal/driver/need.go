@@ -1,80 +1,88 @@
 package driver
 
 import (
-	"slices"
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/pacing"
+	"github.com/raft/raft/internal/driver/part"
 	"github.com/raft/raft/internal/proto/finding"
 )
 
-// need is what the parts of a driver still wait for. It decides when the driver is advanced next, and whether its group may
-// sleep. Each part adds its own, in a method beside its state.
-type need struct {
-	now      time.Duration
-	deadline time.Duration
+// When a driver is advanced next, which results can wait until then, and whether its group sleeps.
 
-	hasWork        bool // something is under way that the peers need not know of, so even a sleeper looks after it
-	needsFollowers bool // something waits for other members, so a leader does not sleep
-	isUnsettled    bool // the next heartbeat or its answer may differ from the last, so no member sleeps
-}
-
-// wakeAt asks for a batch of steps at a time, unless that is 0.
-func (n *need) wakeAt(at time.Duration) {
-	if at > 0 {
-		n.deadline = min(n.deadline, at)
+func (d *Driver) need() part.Need {
+	t, n := &d.turn, part.Need{Now: d.turn.Now, Deadline: core.Never}
+	isDone := t.Finished() == t.Log().Last() && t.Applied == t.Commit()
+	n.IsUnsettled = !isDone || t.Ending() != nil || !t.IsConfigurationFinal() || t.Configuration().Restore.IsUnderWay()
+	n.HasWork = t.IsWriting() || t.Incoming() != nil || t.HoldsVotes() || d.sleep.HasRollCalls()
+	d.pace.AddNeed(&n)
+	d.state.AddNeed(&n)
+	d.room.AddNeed(&n)
+	d.reads.AddNeed(&n)
+	d.leading.AddNeed(t, &n)
+	d.catchUp.AddNeed(t, &n)
+	d.members.AddNeed(t, &n)
+	d.peers.AddNeed(t, &n)
+	d.feed.AddNeed(t, &n)
+	d.restore.AddNeed(t, &n)
+	d.comparison.AddNeed(t, &n)
+	if t.IsAsleep && t.Leads() {
+		d.leading.AddSleeperNeed(d.leadingFacts(), &n)
 	}
-}
-
-// wakeIfLater is wakeAt for a time that stays set after it has passed.
-func (n *need) wakeIfLater(at time.Duration) {
-	if at > n.now {
-		n.wakeAt(at)
-	}
-}
-
-func (d *Driver) need() need {
-	n := need{now: d.advancedAt, deadline: core.Never}
-	d.addLogNeed(&n)
-	d.addReadNeed(&n)
-	d.addCompactionNeed(&n)
-	d.addTransferNeed(&n)
-	d.addSpaceNeed(&n)
-	d.addMembershipNeed(&n)
-	d.addHandoverNeed(&n)
-	d.addComparisonNeed(&n)
-	d.addSlotNeed(&n)
-	d.addWitnessNeed(&n)
-	d.addRetentionNeed(&n)
-	d.addLatenessNeed(&n)
-	d.survey.addNeed(&n)
-	n.wakeAt(d.probes.Alarm())
-	n.wakeAt(d.inquireAt)
 	return n
 }
 
 // Deadline returns when the driver must be advanced at the latest. The core needs no ticks while pulses stand for heartbeats.
 func (d *Driver) Deadline() time.Duration {
-	n := d.need()
-	switch {
-	case d.isAsleep && n.hasWork:
-		return min(n.deadline, n.now+d.core.HeartbeatInterval())
-	case d.isAsleep || d.isUnused() || d.findings().Bars(finding.Votes):
-		return n.deadline
-	case n.hasWork:
-		return min(n.deadline, d.core.Deadline())
+	switch t, n := &d.turn, d.need(); {
+	case t.IsAsleep && n.HasWork:
+		return min(n.Deadline, n.Now+t.HeartbeatInterval())
+	case t.IsAsleep || d.isUnused() || d.findings().Bars(finding.Votes):
+		return n.Deadline
+	case n.HasWork:
+		return min(n.Deadline, t.Deadline())
 	default:
-		return min(n.deadline, max(d.core.Deadline(), d.idleUntil()))
+		return min(n.Deadline, max(t.Deadline(), d.idleUntil()))
 	}
 }
 
-// addLogNeed adds what entries need on their way to the disks and to the state machine.
-func (d *Driver) addLogNeed(n *need) {
-	c, last := d.core, d.core.Log().Last()
-	isDone := d.applied == last && c.Commit() == last && c.Log().Durable() == last
-	n.isUnsettled = n.isUnsettled || !isDone || c.Ending() != nil || !c.IsConfigurationFinal() || c.Configuration().Restore.IsUnderWay()
-	n.needsFollowers = n.needsFollowers || d.restore != nil || slices.ContainsFunc(d.followers, (*follower).IsReading)
-	n.hasWork = n.hasWork || c.IsWriting() || d.applying || c.Incoming() != nil || c.HoldsVotes()
-	n.wakeAt(d.notice.dueAt)
-	n.wakeAt(d.spare.dueAt)
+// idleUntil returns until when an idle leader has nothing to send, or 0.
+func (d *Driver) idleUntil() time.Duration {
+	t := &d.turn
+	until := d.sleep.NextOffer(t)
+	if !t.Allowance.IsBusy || until == 0 {
+		return 0
+	}
+	for _, p := range t.Followers {
+		until = min(until, d.sleep.PulsesSufficeUntil(t, p, d.awaitsHost(p)))
+	}
+	return min(until, t.Now+t.ElectionTimeout())
 }
+
+// isUnused reports whether this replica only waits to be added or bootstrapped. It needs no timer either, and thousands
+// may wait for their turn.
+func (d *Driver) isUnused() bool {
+	if t := &d.turn; t.Term() > 0 || !t.IsHosted || !t.IsNew() || t.IsRemoved() || t.HoldsCalls {
+		return false
+	}
+	n := d.need()
+	return !n.HasWork && !n.NeedsFollowers
+}
+
+// Deferrable returns what may wait for the next batch of steps.
+func (d *Driver) Deferrable() pacing.Deferrable {
+	if !d.isApplierServed() {
+		return pacing.Deferrable{}
+	}
+	return d.pace.Deferrable(&d.turn, d.ProposalCapacity() > 0)
+}
+
+// isApplierServed reports whether the applier has got all committed entries, and nothing waits for it.
+func (d *Driver) isApplierServed() bool {
+	t := &d.turn
+	return d.state.HandedOut(t) == t.Commit() && !d.reads.AwaitsApplier() && !d.state.AwaitsApplier(t)
+}
+
+// WantsReads reports whether reads may leave the inbox, see [reading.Reads.WantsMore].
+func (d *Driver) WantsReads() bool { return d.reads.WantsMore(&d.turn) }

@@ -20,9 +20,9 @@ func following(t *testing.T, s nodeState) *rig {
 	return r
 }
 
-// leading returns a rig in which b leads two stubs, a and c, in the term
+// withLeader returns a rig in which b leads two stubs, a and c, in the term
 // after the one given, and has sent them nothing yet.
-func leading(t *testing.T, s nodeState) *rig {
+func withLeader(t *testing.T, s nodeState) *rig {
 	r := following(t, s)
 	r.appoint("b")
 	r.take("b", "a")
@@ -85,7 +85,7 @@ func TestPaperOwnVoteCountsOnceItIsDurable(t *testing.T) {
 
 // §3.5, Leader Append-Only: a leader removes nothing from its log, even if another node claims to lead its term.
 func TestPaperLeaderOnlyAppends(t *testing.T) {
-	r := leading(t, nodeState{log: "1 1 2", term: 2})
+	r := withLeader(t, nodeState{log: "1 1 2", term: 2})
 	response := r.askAppend("a", "b", proto.AppendEntries{Term: 3, PrevLogIndex: 1, PrevLogTerm: 1, Entries: entry(2, 3)})
 	require.False(t, response.Success)
 	require.Equal(t, "1 1 2 3", r.terms("b"))

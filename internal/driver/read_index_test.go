@@ -187,7 +187,7 @@ func TestQuestionOfAVoterIsHalfOfARound(t *testing.T) {
 	require.True(t, needsRound(r, func(q *proto.ForwardRequest) { q.SenderTerm++ }), "it may have voted for another leader")
 	require.True(t, needsRound(r, func(q *proto.ForwardRequest) { q.Incarnation += 2 }), "another disk")
 	require.True(t, needsRound(r, func(q *proto.ForwardRequest) { q.From = "x" }), "no voter")
-	require.True(t, needsRound(leading(t, nodeState{log: "1 1 2", term: 2, commit: 1}), asItIs), "nothing is committed in this term")
+	require.True(t, needsRound(withLeader(t, nodeState{log: "1 1 2", term: 2, commit: 1}), asItIs), "nothing is committed in this term")
 
 	r = newCluster(t, "a b c")
 	r.elect("a")

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/reading"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -16,7 +17,7 @@ import (
 // readIndex begins a read at a node.
 func (r *rig) readIndex(id proto.NodeID) *decision {
 	o := new(decision)
-	r.do(id, &ReadWait{Done: o.end(r.t)})
+	r.do(id, &reading.Wait{Done: o.end(r.t)})
 	return o
 }
 
@@ -32,7 +33,7 @@ func (r *rig) requireIdle(id proto.NodeID) { require.False(r.t, NewProbe(r.drive
 // committedLeader returns a rig in which b leads two stubs, a and c, and has committed an
 // entry of its own.
 func committedLeader(t *testing.T) *rig {
-	r := leading(t, nodeState{log: "1 1 2", term: 2, commit: 1})
+	r := withLeader(t, nodeState{log: "1 1 2", term: 2, commit: 1})
 	r.drain()
 	r.acknowledge("b", "a", 4)
 	r.drain()
@@ -46,7 +47,7 @@ func committedLeader(t *testing.T) *rig {
 //
 // Scenario R1.
 func TestNewLeaderWaitsForItsFirstCommit(t *testing.T) {
-	r := leading(t, nodeState{log: "1 1 2", term: 2, commit: 1})
+	r := withLeader(t, nodeState{log: "1 1 2", term: 2, commit: 1})
 	r.drain()
 	o := r.readIndex("b")
 	r.answerRound("b", "a", r.core("b").Round())
@@ -130,9 +131,9 @@ func TestWaitingReadsAreBounded(t *testing.T) {
 	r := committedLeader(t)
 	var events []core.Event
 	overloaded, lost := 0, 0
-	for i := range MaxReads + 10 {
-		events = append(events, &ReadWait{Done: func(_ proto.Index, err error) {
-			if i < MaxReads {
+	for i := range reading.MaxReads + 10 {
+		events = append(events, &reading.Wait{Done: func(_ proto.Index, err error) {
+			if i < reading.MaxReads {
 				r.must(errors.Is(err, proto.ErrNotLeader), "read %d ends with %v", i, err)
 				lost++
 			} else {
@@ -144,19 +145,19 @@ func TestWaitingReadsAreBounded(t *testing.T) {
 	r.do("b", events...)
 	require.Equal(t, 10, overloaded)
 	for i := range 100 {
-		r.do("b", ReadCancelled{events[i].(*ReadWait)})
+		r.do("b", reading.Cancelled{Wait: events[i].(*reading.Wait)})
 	}
 	r.now += electionTimeout
 	r.do("b")
 	require.Equal(t, proto.Follower, r.core("b").Role())
-	require.Equal(t, MaxReads-100, lost)
+	require.Equal(t, reading.MaxReads-100, lost)
 	r.requireIdle("b")
 }
 
 // readAs begins a read with options at a node.
 func (r *rig) readAs(id proto.NodeID, options proto.ReadOptions) *decision {
 	o := new(decision)
-	r.do(id, &ReadWait{Options: options, Done: o.end(r.t)})
+	r.do(id, &reading.Wait{Options: options, Done: o.end(r.t)})
 	return o
 }
 
@@ -206,10 +207,10 @@ func TestCancelledReadConfirmsNoOther(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	r.drain()
-	first := &ReadWait{Done: func(proto.Index, error) { require.Fail(t, "it was cancelled") }}
+	first := &reading.Wait{Done: func(proto.Index, error) { require.Fail(t, "it was cancelled") }}
 	r.do("b", first)
 	second := r.readIndex("b")
-	r.do("b", ReadCancelled{first})
+	r.do("b", reading.Cancelled{Wait: first})
 	asked := takeSent[*proto.ForwardRequest](r, "b", "a")
 	require.Len(t, asked, 1)
 	r.do("b", forwardAnswered("a", asked[0], &proto.ForwardResponse{Index: 2}, nil))
@@ -229,10 +230,10 @@ func TestCancelledReadersAreNotCounted(t *testing.T) {
 			r := newCluster(t, "a b c")
 			r.elect("a")
 			ends := 0
-			group := &ReadWait{Others: 4, Done: func(proto.Index, error) { ends++ }}
+			group := &reading.Wait{Others: 4, Done: func(proto.Index, error) { ends++ }}
 			r.do(id, group)
 			for range cancelled {
-				r.do(id, ReadCancelled{group})
+				r.do(id, reading.Cancelled{Wait: group})
 			}
 			require.Equal(t, want > 0, NewProbe(r.driver(id)).HasReads())
 			r.drain()

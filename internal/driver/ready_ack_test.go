@@ -6,6 +6,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/raft/raft/internal/driver/pacing"
+	"github.com/raft/raft/internal/driver/part"
+	"github.com/raft/raft/internal/driver/space"
+	"github.com/raft/raft/internal/driver/state"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -19,13 +23,13 @@ func (r *rig) sendCommand(command string) {
 
 func TestAckIsReadyOnlyIfItsWriteCausesNothingElse(t *testing.T) {
 	for name, change := range map[string]func(*rig, *Driver){
-		"the host is not busy":   func(_ *rig, d *Driver) { d.Allow(Allowance{}) },
+		"the host is not busy":   func(_ *rig, d *Driver) { d.Allow(part.Allowance{}) },
 		"it was taken":           func(_ *rig, d *Driver) { d.NoteAckTaken() },
 		"more entries have come": func(r *rig, _ *Driver) { r.sendCommand("y") },
 		"the hard state changed": func(_ *rig, d *Driver) { d.core.NoteChange() },
 		"a later term has begun": func(r *rig, d *Driver) { r.ask("c", "b", &proto.Heartbeat{Term: d.core.Term() + 1}) },
-		"a snapshot waits":       func(r *rig, _ *Driver) { r.do("b", SnapshotRequested{}) },
-		"the write has no room":  func(r *rig, _ *Driver) { r.do("b", SaveRefused{*r.node("b").saving}) },
+		"a snapshot waits":       func(r *rig, _ *Driver) { r.do("b", state.SnapshotRequested{}) },
+		"the write has no room":  func(r *rig, _ *Driver) { r.do("b", space.SaveRefused{Batch: *r.node("b").saving}) },
 		"the logs are nearly full": func(_ *rig, d *Driver) {
 			a := logAllowance(1 << 10)
 			a.IsBusy = true
@@ -33,7 +37,7 @@ func TestAckIsReadyOnlyIfItsWriteCausesNothingElse(t *testing.T) {
 		},
 		"the write is large": func(r *rig, _ *Driver) {
 			r.drain()
-			r.sendCommand(strings.Repeat("x", smallBatchBytes))
+			r.sendCommand(strings.Repeat("x", pacing.SmallBatchBytes))
 		},
 	} {
 		r := busyCluster(t)

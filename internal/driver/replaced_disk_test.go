@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/membership"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/test/testenv"
 )
@@ -119,7 +120,7 @@ func TestPromotionOfALearnerThatLostItsDisk(t *testing.T) {
 
 // readdedWithNewDisk returns a rig in which the leader b has removed c and added it with another disk.
 func readdedWithNewDisk(t *testing.T) (r *rig, before uint64) {
-	r = leading(t, nodeState{log: "1", term: 1, commit: 1})
+	r = withLeader(t, nodeState{log: "1", term: 1, commit: 1})
 	r.finishWrite("b")
 	r.acknowledge("b", "a", 2)
 	r.change("b", 0, removes("c"))
@@ -218,7 +219,7 @@ func TestReplacedDiskStops(t *testing.T) {
 //
 // Scenario W1.
 func TestLeaderCountsByItsDisk(t *testing.T) {
-	r := leading(t, nodeState{log: "1 1", term: 2})
+	r := withLeader(t, nodeState{log: "1 1", term: 2})
 	r.finishWrite("b")
 	r.core("b").Configuration().Origins["b"] = proto.Origin{Incarnation: 0xbb}
 	r.acknowledge("b", "a", 3)
@@ -256,7 +257,7 @@ func TestLateAnswerOfANewcomer(t *testing.T) {
 	r.elect("a")
 	r.addJoiners("d")
 	r.start("d")
-	r.do("a", ChangeRequested{Changes: []proto.MemberChange{r.adds("d")}, Done: new(decision).end(t)})
+	r.do("a", membership.ChangeRequested{Changes: []proto.MemberChange{r.adds("d")}, Done: new(decision).end(t)})
 	first := r.takeDiskQueries()[0].LastLogIndex
 	r.isolate("d")
 	r.pass(11 * electionTimeout)
@@ -266,7 +267,7 @@ func TestLateAnswerOfANewcomer(t *testing.T) {
 	r.heal()
 
 	o := new(decision)
-	r.do("a", ChangeRequested{Changes: []proto.MemberChange{r.adds("d")}, Done: o.end(t)})
+	r.do("a", membership.ChangeRequested{Changes: []proto.MemberChange{r.adds("d")}, Done: o.end(t)})
 	r.do("a", diskAnswered("d", first, &proto.VoteResponse{PreVote: true, Incarnation: before}))
 	r.answerDiskQueries("a")
 	r.pass(2 * heartbeatInterval)
@@ -286,7 +287,7 @@ func TestLateAnswerDoesNotTurnANewcomerAway(t *testing.T) {
 	r.node("c").incarnation += 2
 	r.change("a", 0, r.addsLearner("c"))
 	o := new(decision)
-	r.do("a", ObservationRequested{ID: "c", Goal: IncarnationKnown, Done: o.end(t)})
+	r.do("a", membership.ObservationRequested{ID: "c", Goal: membership.IncarnationKnown, Done: o.end(t)})
 	r.do("a", late)
 	require.NoError(t, o.err, "AddVoter would fail and remove the new member")
 	require.False(t, r.core("a").Peer("c").HasOtherIncarnation())
@@ -324,7 +325,7 @@ func TestNewcomersThatLostTheirDisks(t *testing.T) {
 	r.start("d")
 	r.start("e")
 	o := new(decision)
-	r.do("a", ChangeRequested{Changes: []proto.MemberChange{r.adds("d"), r.adds("e"), r.adds("f")}, Done: o.end(t)})
+	r.do("a", membership.ChangeRequested{Changes: []proto.MemberChange{r.adds("d"), r.adds("e"), r.adds("f")}, Done: o.end(t)})
 	r.pass(2 * heartbeatInterval)
 	require.False(t, o.ended, "%v", o)
 	for _, id := range []proto.NodeID{"d", "e"} {

@@ -16,7 +16,7 @@ import (
 
 // Entries that a full stream had no room for are sent once it has room. Those already in the stream are kept.
 func TestFullStreamHoldsBackOnly(t *testing.T) {
-	r := leading(t, nodeState{log: "1 1", term: 2})
+	r := withLeader(t, nodeState{log: "1 1", term: 2})
 	r.drain()
 	c := r.core("b")
 	p := c.Peer("a")
@@ -74,7 +74,7 @@ func TestWindowIsBounded(t *testing.T) {
 
 // An answer to what was asked in another term says nothing about this one.
 func TestAnswersOfAnotherTermDoNotCount(t *testing.T) {
-	r := leading(t, nodeState{log: "1 1", term: 2})
+	r := withLeader(t, nodeState{log: "1 1", term: 2})
 	r.finishWrite("b")
 	p := r.core("b").Peer("a")
 	before := *p

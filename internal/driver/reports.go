@@ -6,7 +6,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver/fitness"
-	"github.com/raft/raft/internal/driver/witness"
+	"github.com/raft/raft/internal/driver/part"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -14,81 +14,79 @@ import (
 // reads them once the core has accepted a message.
 
 // writeReports completes the heartbeats and the answers that are about to leave.
-func (d *Driver) writeReports(now time.Duration, m *core.Messages) {
-	c := d.core
-	interval, timeout := uint64(c.HeartbeatInterval()), uint64(c.ElectionTimeout())
-	for i := range m.Requests {
-		if beat, ok := m.Requests[i].Message.(*proto.Heartbeat); ok {
-			common := d.supported.of(beat.Configuration)
+func (d *Driver) writeReports() {
+	t := &d.turn
+	interval, timeout := uint64(t.HeartbeatInterval()), uint64(t.ElectionTimeout())
+	for i := range t.Requests {
+		if beat, ok := t.Requests[i].Message.(*proto.Heartbeat); ok {
 			beat.Interval, beat.Timeout = interval, timeout
-			beat.CommonKind, beat.CommonVersion = uint64(common.kind), uint64(common.version)
-			beat.LeaderCommit, beat.OtherCluster, beat.DiffersAt = d.statedCommit(), d.survey.leaderSeesOther, d.differsAt(beat.To)
-			beat.OthersHaveSpace = d.acceptsCommandsWithout(now, beat.To)
+			beat.CommonKind, beat.CommonVersion, _ = d.members.Support(beat.Configuration)
+			beat.LeaderCommit, beat.OtherCluster, beat.DiffersAt = statedCommit(t), d.peers.SeesOther(), d.comparison.DiffersAt(t, beat.To)
+			beat.OthersHaveSpace = d.room.AcceptsWithout(t, beat.To)
 		}
 	}
-	for i := range m.Replies {
-		if answer, ok := m.Replies[i].Response.(*proto.HeartbeatResponse); ok {
+	for i := range t.Replies {
+		if answer, ok := t.Replies[i].Response.(*proto.HeartbeatResponse); ok {
 			answer.Interval, answer.Timeout = interval, timeout
-			answer.LastKind, answer.Version = proto.LastKind, uint64(d.version)
-			answer.Handicap, answer.DiskFull, answer.Room = uint8(d.penalty), d.space.IsFull(), d.space.Stated()
-			answer.RestoreRoom = d.space.StatedForRestore()
-			delay := d.reachDelay()
-			answer.Reach, answer.SaveWait, answer.ApplyWait = uint64(delay), uint64(d.saves.Worst(now)), uint64(d.applies.Worst(now))
-			d.toldOfLinks = d.linkReport(delay)
-			answer.CannotCall, answer.TakesStreams, answer.LacksState = d.toldOfLinks.hasLostLeader, true, d.restoresByItself()
-			if c.IsWitness() {
+			answer.LastKind, answer.Version = proto.LastKind, d.members.Version()
+			answer.Handicap, answer.DiskFull, answer.Room, answer.RestoreRoom = uint8(t.Penalty), d.room.IsFull(), d.room.Stated(), d.room.StatedForRestore()
+			answer.SaveWait, answer.ApplyWait = uint64(d.lag.SaveWait(t.Now)), uint64(d.lag.ApplyWait(t.Now))
+			answer.TakesStreams, answer.LacksState = true, d.state.RestoresByItself(t)
+			if d.peers.Report(t, answer); t.IsWitness() {
 				d.witnessRoom().Write(answer)
 			}
 		}
 	}
 }
 
+// statedCommit returns Heartbeat.LeaderCommit. A new leader's commit index may lie far behind the
+// writes that were acknowledged, until it commits an entry of its term (§6.4).
+func statedCommit(t *part.Turn) proto.Index {
+	if !t.CommittedInTerm() {
+		return core.BootstrapIndex
+	}
+	return t.Commit()
+}
+
 // readLeaderReport reads a heartbeat of this node's leader. answer is nil if the core has refused it.
 func (d *Driver) readLeaderReport(beat *proto.Heartbeat, answer *proto.HeartbeatResponse) {
 	if beat.LeaderCommit > core.BootstrapIndex {
-		d.backlog.Confirm(beat.LeaderCommit)
+		d.lag.Confirm(beat.LeaderCommit)
 	}
-	d.survey.leaderSeesOther, d.shortage.isOwn = beat.OtherCluster, beat.OthersHaveSpace
-	d.supported = supportReportIn(beat)
-	d.recordDivergenceReport(beat.From, beat.DiffersAt)
+	d.peers.NoteLeaderSeesOther(beat.OtherCluster)
+	d.room.NoteLeaderReport(beat.OthersHaveSpace)
+	d.members.ReadSupport(beat)
+	d.comparison.NoteFinding(beat.From, beat.DiffersAt)
 	if answer != nil {
-		answer.DiffersAt = d.differsAt(beat.From)
+		answer.DiffersAt = d.comparison.DiffersAt(&d.turn, beat.From)
 	}
 }
 
 // readFollowerReport reads an answer to a heartbeat of this leader. answered is the last round that was answered before it.
-func (d *Driver) readFollowerReport(now time.Duration, p *follower, beat *proto.Heartbeat, answer *proto.HeartbeatResponse, answered uint64) {
+func (d *Driver) readFollowerReport(p *part.Follower, beat *proto.Heartbeat, answer *proto.HeartbeatResponse, answered uint64) {
+	t, handicap := &d.turn, fitness.Penalty(answer.Handicap)
 	if answer.Round >= answered {
-		d.recordPenalty(p, fitness.Penalty(answer.Handicap), answered == 0)
-		d.recordFullness(now, p, answer.DiskFull)
-		p.space, p.cannotCall = answer.Room, answer.CannotCall
-		p.restoreSpace = answer.RestoreRoom
-		p.state.read(now, beat, answer)
-		if p.IsWitness() && !p.IsRemoved() {
-			d.care.marks.Room = witness.RoomIn(answer)
+		d.comparison.NoteReport(t, p, handicap, answered == 0)
+		noteFullness(t, p, answer.DiskFull)
+		p.Handicap, p.MayHaveRestarted, p.CannotCall, p.RestoreRoom, p.Reach = handicap, false, answer.CannotCall, answer.RestoreRoom, durationOf(answer.Reach)
+		p.SaveWait, p.ApplyWait = fitness.Past{Took: durationOf(answer.SaveWait), At: t.Now}, fitness.Past{Took: durationOf(answer.ApplyWait), At: t.Now}
+		if m := &p.Machine; answer.Round > m.Round {
+			m.IsKnown, m.IsLacking = true, answer.LacksState
+			m.Applied.Read(t.Now, fitness.Report{Commit: beat.LeaderCommit, Penalty: handicap, Wait: p.ApplyWait.Took, Timeout: durationOf(answer.Timeout)})
 		}
-		p.pace = pace{durationOf(answer.Reach), fitness.Past{Took: durationOf(answer.SaveWait), At: now}, fitness.Past{Took: durationOf(answer.ApplyWait), At: now}}
+		if p.IsWitness() && !p.IsRemoved() {
+			d.witness.NoteReport(answer)
+		}
 	}
-	p.lastKind, p.version = answer.LastKind, versionDigest(answer.Version)
-	p.isHasty, p.slack = answer.Timeout < uint64(d.core.ElectionTimeout()), 0
+	p.LastKind, p.Version, p.IsHasty, p.Slack = answer.LastKind, answer.Version, answer.Timeout < uint64(t.ElectionTimeout()), 0
 	if !p.IsRemoved() {
-		d.recordDivergenceReport(p.ID(), answer.DiffersAt)
+		d.comparison.NoteFinding(p.ID(), answer.DiffersAt)
 	}
-	if d.core.IsAfterReads(answer.Round) {
-		p.pausedUntil = 0
+	if t.IsAfterReads(answer.Round) {
+		p.PausedUntil = 0
 	}
 }
 
 func durationOf(nanoseconds uint64) time.Duration {
 	return time.Duration(min(nanoseconds, math.MaxInt64))
-}
-
-// statedCommit returns Heartbeat.LeaderCommit. A new leader's commit index may lie far behind the
-// writes that were acknowledged, until it commits an entry of its term (§6.4).
-func (d *Driver) statedCommit() proto.Index {
-	c := d.core
-	if !c.CommittedInTerm() {
-		return core.BootstrapIndex
-	}
-	return c.Commit()
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/reading"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -27,7 +28,7 @@ func TestResolveFollowsTheLog(t *testing.T) {
 		{Index: 2, Term: 3}: never, {Index: 1, Term: 4}: never, // before a committed entry of an earlier term
 	} {
 		ended, at := open, proto.Index(0)
-		wait := &Resolution{EntryID: id, Done: func(index proto.Index, err error) {
+		wait := &reading.Resolution{EntryID: id, Done: func(index proto.Index, err error) {
 			require.Equal(t, open, ended, "it ends once")
 			at = index
 			switch {
@@ -40,13 +41,13 @@ func TestResolveFollowsTheLog(t *testing.T) {
 				ended = never
 			}
 		}}
-		r.do("a", ResolveRequested{wait})
+		r.do("a", wait)
 		require.Equal(t, want, ended, "entry %d of term %d", id.Index, id.Term)
 		if want == committed {
 			require.Equal(t, id.Index, at)
 		}
 		if want == open {
-			r.do("a", ResolveCancelled{wait})
+			r.do("a", reading.ResolveCancelled{Resolution: wait})
 		}
 	}
 	require.Empty(t, r.driver("a").Stop(nil).Outcomes, "nothing is left of a wait")
@@ -58,20 +59,20 @@ func TestResolutionsAreBounded(t *testing.T) {
 	r.startAt("a", nodeState{log: "1 1 2", term: 2, commit: 2})
 	var events []core.Event
 	overloaded, stopped := 0, 0
-	for range maxResolutions + 10 {
-		events = append(events, ResolveRequested{&Resolution{Index: 3, Term: 2, Done: func(_ proto.Index, err error) {
+	for range reading.MaxResolutions + 10 {
+		events = append(events, &reading.Resolution{Index: 3, Term: 2, Done: func(_ proto.Index, err error) {
 			if errors.Is(err, proto.ErrOverloaded) {
 				overloaded++
 			}
 			if errors.Is(err, proto.ErrStopped) {
 				stopped++
 			}
-		}}})
+		}})
 	}
 	r.do("a", events...)
 	require.Equal(t, 10, overloaded)
 	for _, o := range r.driver("a").Stop(nil).Outcomes {
 		o.Done(o.Index, o.Err)
 	}
-	require.Equal(t, maxResolutions, stopped)
+	require.Equal(t, reading.MaxResolutions, stopped)
 }

@@ -10,6 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/restoring"
+	"github.com/raft/raft/internal/driver/space"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -26,27 +28,29 @@ func (emptySource) NextPiece(int) ([]byte, bool, error) { return nil, true, nil 
 
 // rigRestore is a restore whose pieces the test supplies.
 type rigRestore struct {
-	*RestoreCall
+	*restoring.Call
 	decision
+	began proto.Index
 }
 
 // beginRestore has a leader begin a restore, and passes the time until it has checked the backup.
 func (r *rig) beginRestore(id proto.NodeID) *rigRestore {
 	call := r.callRestore(id)
-	r.passUntil(electionTimeout, "the check", func() bool { return call.isChecked })
+	call.began = r.core(id).Configuration().Restore.From
+	r.passUntil(electionTimeout, "the check", func() bool { return r.driver(id).turn.Applied >= call.began && !r.driver(id).restore.IsChecking() })
 	return call
 }
 
 func (r *rig) callRestore(id proto.NodeID) *rigRestore {
 	r.pass(heartbeatInterval)
 	call := new(rigRestore)
-	call.RestoreCall = &RestoreCall{Source: emptySource{}, Last: 7, Done: call.end(r.t)}
-	r.do(id, call.RestoreCall)
+	call.Call = &restoring.Call{Source: emptySource{}, Last: 7, Done: call.end(r.t)}
+	r.do(id, call.Call)
 	return call
 }
 
 func (r *rig) supply(id proto.NodeID, call *rigRestore, isLast bool) {
-	r.do(id, PieceRead{Call: call.RestoreCall, Data: []byte("piece"), IsLast: isLast})
+	r.do(id, restoring.PieceRead{Call: call.Call, Data: []byte("piece"), IsLast: isLast})
 	r.drain()
 }
 
@@ -102,27 +106,29 @@ func TestNextLeaderAppendsNoCommandToADecidedRestore(t *testing.T) {
 func TestNodeWithoutTheRestoredSnapshotLeadsNoLaterTerm(t *testing.T) {
 	r := restoringCluster(t)
 	call := r.beginRestore("a")
-	r.do("a", PieceRead{Call: call.RestoreCall, IsLast: true})
+	r.do("a", restoring.PieceRead{Call: call.Call, IsLast: true})
 	r.hold("b", "a")
 	r.hold("c", "a")
 	r.drain()
 	r.crash("a")
 	b := r.core("b")
-	require.Less(t, b.Commit(), call.RestoreCall.decision.Index)
+	to := b.Configuration().Restore.To
+	require.NotZero(t, to)
+	require.Less(t, b.Commit(), b.Configuration().Index)
 	for _, id := range []proto.NodeID{"b", "c"} {
-		r.askVote("a", id, proto.VoteRequest{Term: call.to.Term + 1, LastLogIndex: call.to.Index, LastLogTerm: call.to.Term, Transfer: true})
+		r.askVote("a", id, proto.VoteRequest{Term: to.Term + 1, LastLogIndex: to.Index, LastLogTerm: to.Term, Transfer: true})
 	}
 	isRebuilding := false
 	r.watch = func(_ *rigNode, _ []core.Event, w Work) { isRebuilding = isRebuilding || w.Rebuild != nil }
 	r.passUntil(10*electionTimeout, "that the winner builds the snapshot", func() bool { return isRebuilding })
 	r.pass(10 * electionTimeout)
 	for term := range r.leaders {
-		require.Less(t, term, call.to.Term)
+		require.Less(t, term, to.Term)
 	}
 }
 
 // longLog makes a node want a snapshot, even amid a restore.
-var longLog = SpaceMeasured{Share: proto.LogShare{Step: 1 << 10, IsLong: true}}
+var longLog = space.Measured{Share: proto.LogShare{Step: 1 << 10, IsLong: true}}
 
 func TestSnapshotAmidARestoreLeavesThePiecesInTheLog(t *testing.T) {
 	r := restoringCluster(t)
@@ -131,7 +137,7 @@ func TestSnapshotAmidARestoreLeavesThePiecesInTheLog(t *testing.T) {
 	r.supply("a", call, false)
 	r.do("a", longLog)
 	r.pass(heartbeatInterval)
-	require.Equal(t, call.began.Index, r.core("a").Snapshot().Index)
+	require.Equal(t, call.began, r.core("a").Snapshot().Index)
 }
 
 func TestLaggingStateIsNotTakenForThatAtTheStartOfARestore(t *testing.T) {
@@ -148,7 +154,7 @@ func TestLaggingStateIsNotTakenForThatAtTheStartOfARestore(t *testing.T) {
 	r.do("b")
 	r.do("b", longLog)
 	r.apply("b")
-	require.Less(t, b.driver.View().Applied, call.began.Index)
+	require.Less(t, b.driver.View().Applied, call.began)
 	require.Nil(t, b.task.Capture)
 	require.Nil(t, b.driver.LastCapture(b.driver.View().Applied))
 }
@@ -157,16 +163,16 @@ func TestStagedRestorePrevailsOverAQuestion(t *testing.T) {
 	r := restoringCluster(t)
 	r.pass(heartbeatInterval)
 	var asked, staged decision
-	call := &RestoreCall{Source: emptySource{}, Done: staged.end(t)}
-	r.do("a", &RestoreCall{Done: asked.end(t)}, call)
+	call := &restoring.Call{Source: emptySource{}, Done: staged.end(t)}
+	r.do("a", &restoring.Call{Done: asked.end(t)}, call)
 	require.ErrorIs(t, asked.err, proto.ErrOtherRestore)
-	require.NotZero(t, call.began)
+	require.True(t, r.driver("a").restore.HasBegun())
 }
 
 func TestRestoreNeedsTheWordOfEveryMember(t *testing.T) {
 	refusal := func(r *rig, id proto.NodeID) error {
 		var o decision
-		r.do(id, &RestoreCall{Done: o.end(r.t)})
+		r.do(id, &restoring.Call{Done: o.end(r.t)})
 		r.passUntil(2*electionTimeout, "the answer", func() bool { return o.ended })
 		return o.err
 	}

@@ -7,11 +7,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/state"
 	proto "github.com/raft/raft/internal/proto"
 )
 
 // resumedAt returns the driver of a durable state machine whose start has replaced the log by a snapshot without sessions.
-func resumedAt(t *testing.T, snapshot, oldState proto.Index, found RecoveredState) *Driver {
+func resumedAt(t *testing.T, snapshot, oldState proto.Index, found state.Recovered) *Driver {
 	settings := core.Settings{ID: "b", Incarnation: 3, Join: true, ElectionTimeout: time.Second, DurableMachine: true, OldState: oldState}
 	c, err := core.New(settings, proto.StorageState{}, 0, 0)
 	require.NoError(t, err)
@@ -29,5 +30,5 @@ func resumedAt(t *testing.T, snapshot, oldState proto.Index, found RecoveredStat
 // Otherwise the log is compacted without a checkpoint, and the next start misses one.
 func TestCheckpointOfAReplacedLogBringsNoSessionsBack(t *testing.T) {
 	checkpoint := proto.Checkpoint{Index: 20, Term: 2, Sessions: []byte("sessions")}
-	require.False(t, resumedAt(t, 50, 0, RecoveredState{Applied: 20, Checkpoint: checkpoint}).core.Learned().KeepsSessions)
+	require.False(t, resumedAt(t, 50, 0, state.Recovered{Applied: 20, Checkpoint: checkpoint}).core.Learned().KeepsSessions)
 }

@@ -7,6 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/leading"
+	"github.com/raft/raft/internal/driver/membership"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -89,7 +91,7 @@ func (o *decision) end(t require.TestingT) func(proto.Index, error) {
 // stands for any.
 func (r *rig) change(id proto.NodeID, expected proto.Index, changes ...proto.MemberChange) *decision {
 	o := new(decision)
-	r.do(id, ChangeRequested{Expected: expected, Changes: changes, Done: o.end(r.t)})
+	r.do(id, membership.ChangeRequested{Expected: expected, Changes: changes, Done: o.end(r.t)})
 	r.answerDiskQueries(id)
 	return o
 }
@@ -126,7 +128,7 @@ func (r *rig) statesLastKind(id proto.NodeID, kind proto.EntryKind) {
 // transfer has a leader hand over.
 func (r *rig) transfer(id, to proto.NodeID) *decision {
 	o := new(decision)
-	r.do(id, TransferRequested{To: to, Done: o.end(r.t)})
+	r.do(id, leading.TransferRequested{To: to, Done: o.end(r.t)})
 	return o
 }
 
@@ -182,7 +184,7 @@ func membersLine(c proto.Configuration) string {
 
 // setIntent makes a leader append the intent of a member, which becomes a learner.
 func (r *rig) setIntent(leader, id proto.NodeID, next proto.Intent) *decision {
-	o, e := new(decision), UpdateChange(r.member(id, proto.Learner), next)
+	o, e := new(decision), membership.UpdateChange(r.member(id, proto.Learner), next)
 	e.Done = o.end(r.t)
 	r.do(leader, e)
 	return o
@@ -191,6 +193,6 @@ func (r *rig) setIntent(leader, id proto.NodeID, next proto.Intent) *decision {
 // awaitVoter waits until the reconciler has promoted a member.
 func (r *rig) awaitVoter(leader, id proto.NodeID) *decision {
 	o := new(decision)
-	r.do(leader, &IntentAwaited{ID: id, Role: proto.Voter, Done: o.end(r.t)})
+	r.do(leader, &membership.IntentAwaited{ID: id, Role: proto.Voter, Done: o.end(r.t)})
 	return o
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/state"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/store/snapshot"
@@ -139,7 +140,7 @@ func (r *rig) askSnapshot(from, to proto.NodeID, request *proto.InstallSnapshot)
 
 // wantSnapshot requests a snapshot of a node.
 func (r *rig) wantSnapshot(id proto.NodeID, done func(proto.Index, error)) {
-	r.do(id, SnapshotRequested{done})
+	r.do(id, state.SnapshotRequested{Done: done})
 }
 
 // takeSnapshot has a node take a snapshot.
@@ -192,7 +193,7 @@ func (r *rig) workOnSnapshots(id proto.NodeID) bool {
 	case s.writing != nil:
 		job := *s.writing
 		s.writing = nil
-		n.deliverUnlessPowerLost(SnapshotWritten(files.Write(context.Background(), job)))
+		n.deliverUnlessPowerLost(state.Written(files.Write(context.Background(), job)))
 	case len(s.reads) > 0:
 		first := s.reads[0]
 		s.reads = s.reads[1:]

@@ -9,6 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/leading"
+	"github.com/raft/raft/internal/driver/membership"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store/vfs"
 )
@@ -365,7 +367,7 @@ func (s *script) changeMembers() {
 		expected = proto.Index(s.number(s.word("an index")))
 	}
 	changes := s.readChanges()
-	s.rig.do(id, ChangeRequested{Expected: expected, Changes: changes, Done: func(index proto.Index, err error) {
+	s.rig.do(id, membership.ChangeRequested{Expected: expected, Changes: changes, Done: func(index proto.Index, err error) {
 		switch {
 		case s.hidden["answers"]:
 		case err != nil:
@@ -401,7 +403,7 @@ func (s *script) transferLeadership() {
 	if s.optional("to") {
 		to = s.node()
 	}
-	s.rig.do(id, TransferRequested{To: to, Done: func(_ proto.Index, err error) {
+	s.rig.do(id, leading.TransferRequested{To: to, Done: func(_ proto.Index, err error) {
 		switch {
 		case s.hidden["answers"]:
 		case err != nil:

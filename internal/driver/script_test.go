@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/state"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -413,7 +414,7 @@ func (s *script) print(format string, args ...any) {
 // printStep prints the results of a node's step, except its messages.
 func (s *script) printStep(n *rigNode, events []core.Event, w Work) {
 	for _, event := range events {
-		if e, ok := event.(SnapshotRestored); ok && !s.hidden["notes"] {
+		if e, ok := event.(state.Restored); ok && !s.hidden["notes"] {
 			s.print("%s restores %d@%d", n.id, e.ID.Index, e.ID.Term)
 		}
 	}

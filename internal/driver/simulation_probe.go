@@ -5,6 +5,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/core/raftlog"
+	"github.com/raft/raft/internal/driver/leading"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -23,11 +24,11 @@ func (p Probe) Term() proto.Term        { return p.d.core.Term() }
 func (p Probe) VotedFor() proto.NodeID  { return p.d.core.VotedFor() }
 func (p Probe) Leader() proto.NodeID    { return p.d.core.Leader() }
 func (p Probe) Commit() proto.Index     { return p.d.core.Commit() }
-func (p Probe) Applied() proto.Index    { return p.d.applied }
-func (p Probe) Kept() proto.Index       { return p.d.kept }
+func (p Probe) Applied() proto.Index    { return p.d.turn.Applied }
+func (p Probe) Kept() proto.Index       { return p.d.state.Kept() }
 func (p Probe) Round() uint64           { return p.d.core.Round() }
 func (p Probe) Learned() proto.Learned  { return p.d.core.Learned() }
-func (p Probe) Damage() error           { return p.d.damage }
+func (p Probe) Damage() error           { return p.d.damage.ToRepair() }
 
 func (p Probe) Status(now time.Duration) proto.Status { return p.d.Status(now, 0, nil) }
 
@@ -59,14 +60,14 @@ func (p Probe) IsAheadOf(other Probe) bool {
 
 // CapturedSnapshot returns the last entry of the view that is open, unless that is for a checksum or a backup.
 func (p Probe) CapturedSnapshot() (proto.Index, bool) {
-	return p.d.compaction.captured.index, !p.d.comparison.viewing && p.d.compaction.copying == nil
+	return p.d.state.LastCaptured()
 }
 
 // Transfers returns how many snapshots this node is sending.
 func (p Probe) Transfers() int { return p.d.core.Transfers() }
 
 // Pinned returns Demand.Pinned.
-func (p Probe) Pinned() int64 { return p.d.pin.bytes }
+func (p Probe) Pinned() int64 { return p.d.room.Pinned() }
 
 // WitnessRoom returns how many more bytes a witness takes until it is full.
 func (p Probe) WitnessRoom() int64 { return p.d.witnessRoom().Left }
@@ -96,15 +97,15 @@ func (p Probe) OutdatedConfigurations() (count int) {
 	c, earlier := p.d.core, p.Configurations()
 	earlier = earlier[:len(earlier)-1]
 	for i, one := range earlier {
-		count += int(proto.BoolToUint(i > 0 && one.Index <= p.d.applied))
+		count += int(proto.BoolToUint(i > 0 && one.Index <= p.d.turn.Applied))
 	}
-	return count + int(proto.BoolToUint(len(earlier) > 0 && c.Configuration().Index <= p.d.applied))
+	return count + int(proto.BoolToUint(len(earlier) > 0 && c.Configuration().Index <= p.d.turn.Applied))
 }
 
 // MayHandOverTo reports whether this leader could make a member its successor.
 func (p Probe) MayHandOverTo(id proto.NodeID) bool {
-	peer := p.d.follower(id)
-	return peer != nil && p.d.maySucceed(peer) && !peer.HasOtherIncarnation() && !p.d.lacksCompacted(peer)
+	peer := p.d.turn.Follower(id)
+	return peer != nil && leading.MaySucceed(&p.d.turn, peer) && !peer.HasOtherIncarnation() && !p.d.turn.LacksCompacted(peer)
 }
 
 // AcceptsNameOf reports whether the name of a candidate's cluster allows this node to vote for it.
@@ -117,21 +118,23 @@ func (p Probe) AcceptsNameOf(candidate Probe) bool {
 func (p Probe) IsDiverged() bool                   { return p.d.core.IsDiverged() }
 func (p Probe) WithholdsState() bool               { return p.d.core.WithholdsState() }
 func (p Probe) OwesState() bool                    { return p.d.core.WithholdsNeededSnapshot() }
-func (p Probe) Comparison() proto.Comparison       { return p.d.comparison.tally.Last() }
-func (p Probe) Differing() []proto.NodeID          { return p.d.comparisonResult().Differing }
-func (p Probe) ComparedAmong() proto.Configuration { return p.d.comparison.tally.Members() }
+func (p Probe) Comparison() proto.Comparison       { return p.d.comparison.Tally().Result }
+func (p Probe) Differing() []proto.NodeID          { return p.d.comparison.Result(&p.d.turn).Differing }
+func (p Probe) ComparedAmong() proto.Configuration { return p.d.comparison.Tally().Members }
 
 // FoundAt returns the last entry at which this node has found a member to differ.
-func (p Probe) FoundAt(id proto.NodeID) proto.Index { return p.d.comparison.tally.FoundAt(id) }
+func (p Probe) FoundAt(id proto.NodeID) proto.Index { return p.d.comparison.Tally().FoundAt[id] }
 
 // HasDiffered reports whether a member has said, with its last checksum, that it differed before.
-func (p Probe) HasDiffered(id proto.NodeID) bool { return p.d.comparison.tally.Sum(id).DifferedAt > 0 }
+func (p Probe) HasDiffered(id proto.NodeID) bool {
+	return p.d.comparison.Tally().Sums[id].DifferedAt > 0
+}
 
 // What is held in memory.
 
-func (p Probe) HasReads() bool         { return p.d.reads.count > 0 || len(p.d.reads.cancelled) > 0 }
-func (p Probe) HasQueuedChanges() bool { return len(p.d.reconfiguration.queued) > 0 }
-func (p Probe) UnfinishedBytes() int   { return p.d.unfinishedBytes }
+func (p Probe) HasReads() bool         { return !p.d.reads.IsEmpty() }
+func (p Probe) HasQueuedChanges() bool { return p.d.members.HasQueued() }
+func (p Probe) UnfinishedBytes() int   { return p.d.commands.unfinishedBytes }
 
 // CachedBytes returns the weight of the log in memory, and its bound. The weight is 0 while nothing can be dropped.
 func (p Probe) CachedBytes() (cached, most int) {
@@ -139,7 +142,7 @@ func (p Probe) CachedBytes() (cached, most int) {
 	switch {
 	case len(proto.RunsOf(log.Cached())) == 0 || proto.RunsOf(log.Cached())[0].Last() > log.Durable():
 		return 0, most
-	case proto.RunsOf(log.Cached())[0].Last() > p.d.applied:
+	case proto.RunsOf(log.Cached())[0].Last() > p.d.turn.Applied:
 		return log.CachedBytes(), raftlog.UnappliedCaches*(most+1) - 1 // the log rounds
 	default:
 		return log.CachedBytes(), most
@@ -148,7 +151,7 @@ func (p Probe) CachedBytes() (cached, most int) {
 
 // MostInflightBytes returns the most bytes of entries that are under way to one peer.
 func (p Probe) MostInflightBytes() (most int) {
-	for _, peer := range p.d.followers {
+	for _, peer := range p.d.turn.Followers {
 		most = max(most, peer.Status(0).InflightBytes)
 	}
 	return most

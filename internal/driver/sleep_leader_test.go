@@ -6,6 +6,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/part"
+	"github.com/raft/raft/internal/driver/sleep"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -16,7 +18,7 @@ func (r *rig) agreeToSleep(leader, follower proto.NodeID) {
 		isOffered = isOffered || n.id == leader && len(w.Notices) > 0
 	}
 	r.passUntil(2*electionTimeout, "an offer of sleep", func() bool { return isOffered })
-	r.do(leader, NoticeReceived{Peer: follower, Link: 1, Term: r.core(leader).Term(), Offer: 1, Sleeps: true})
+	r.do(leader, sleep.NoticeReceived{Peer: follower, Link: 1, Term: r.core(leader).Term(), Offer: 1, Sleeps: true})
 }
 
 // A sleeper has no alarm that could be late, so it gets no ProcessPaused.
@@ -29,7 +31,7 @@ func TestPausedSleeperRemovesNoLivingLearner(t *testing.T) {
 	r.change("a", 0, r.addsLearner("b"))
 	r.pass(electionTimeout)
 	members, d := r.membersOf("a"), r.node("a").driver
-	d.SeeHost(HostState{Links: &proto.Links{Out: []proto.Link{{Peer: "b", ID: 1, HeardAt: r.now}}}})
+	d.SeeHost(part.Host{Links: &proto.Links{Out: []proto.Link{{Peer: "b", ID: 1, HeardAt: r.now}}}})
 	r.agreeToSleep("a", "b")
 	require.Equal(t, core.Never, d.Deadline())
 
@@ -37,7 +39,7 @@ func TestPausedSleeperRemovesNoLivingLearner(t *testing.T) {
 	r.do("a")
 	require.Equal(t, members, r.membersOf("a"))
 
-	d.SeeHost(HostState{Links: &proto.Links{Out: []proto.Link{{Peer: "b", IsAbsent: true}}}})
+	d.SeeHost(part.Host{Links: &proto.Links{Out: []proto.Link{{Peer: "b", IsAbsent: true}}}})
 	r.do("a")
 	r.now += 20 * electionTimeout
 	r.do("a")
@@ -49,7 +51,7 @@ func TestLeaderOfABusyHostLeavesAHostThatIsDownToThePulses(t *testing.T) {
 	r.change("a", 0, r.addsLearner("b"))
 	d := r.driver("a")
 	links := &proto.Links{Out: []proto.Link{{Peer: "b", IsAbsent: true, HeardAt: r.now}}, Period: 2 * heartbeatInterval}
-	d.SeeHost(HostState{Links: links})
+	d.SeeHost(part.Host{Links: links})
 	d.Allow(busyAllowance)
 	r.crash("b")
 	r.pass(2 * heartbeatInterval)

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/state"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/store/vfs"
@@ -250,8 +251,8 @@ func TestSnapshotIsRestoredOnceItCanBeOpened(t *testing.T) {
 	refuseToOpen(b.disk, ".snap", nil)
 	r.drain()
 	require.Zero(t, b.machine.restores, "the driver pauses between attempts")
-	require.Equal(t, r.now+reopenAfter, b.driver.Deadline())
-	r.now += reopenAfter
+	require.Equal(t, r.now+state.ReopenAfter, b.driver.Deadline())
+	r.now += state.ReopenAfter
 	r.do("b")
 	r.drain()
 	require.Equal(t, 1, b.machine.restores)

@@ -263,7 +263,7 @@ func TestWaitsForWhatIsRestored(t *testing.T) {
 	require.Equal(t, proto.EntryID{Index: 20, Term: 1}, r.node("b").task.Restore)
 	var outcomes []error
 	wait := Proposal{Caller: callerFunc(func(_ proto.Result, err error) { outcomes = append(outcomes, err) })}
-	r.node("b").driver.waiting = []WaitingRun{{19, 1, []Proposal{wait, wait, wait}}}
+	r.node("b").driver.commands.waiting = []WaitingRun{{19, 1, []Proposal{wait, wait, wait}}}
 	r.node("b").slow = false
 	r.drain()
 	require.Len(t, outcomes, 3)
@@ -320,7 +320,6 @@ func TestWhatIsKeptForFollowers(t *testing.T) {
 	require.Equal(t, proto.Index(30), compacted(func(r *rig) {
 		r.do("b", heartbeatAnswered("a", 2, &proto.HeartbeatResponse{Term: 2, Incarnation: 0xbad}, nil))
 	}), "a has another disk")
-	require.Equal(t, proto.Index(20), compacted(func(r *rig) { r.core("b").CompactLog(r.now, 30, 20) }), "the driver sets a bound")
 }
 
 // Entries 1 to 4 have the terms 1, 2, 3 and 3, and are committed. The first two are compacted.

@@ -6,6 +6,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/raft/raft/internal/driver/space"
+	"github.com/raft/raft/internal/driver/state"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -19,7 +21,7 @@ func volumeWith(free int64) proto.DiskSpace {
 // measure reports the free space to nodes. They hear nothing of their disks until the next call.
 func (r *rig) measure(free int64, ids ...proto.NodeID) {
 	for _, id := range ids {
-		r.do(id, SpaceMeasured(volumeWith(free)))
+		r.do(id, space.Measured(volumeWith(free)))
 	}
 }
 
@@ -121,7 +123,7 @@ func TestMeasurementFromBeforeASnapshotGrantsNoRoom(t *testing.T) {
 	r := newCluster(t, "a")
 	r.elect("a")
 	r.measure(0, "a")
-	r.do("a", SpaceChanged{})
+	r.do("a", space.Changed{})
 	r.measure(512<<10, "a")
 	require.Error(t, r.propose("a", "x")[0].err)
 	r.measure(512<<10, "a")
@@ -134,7 +136,7 @@ func TestBackupWaitsForNoMeasurement(t *testing.T) {
 	r.startAt("b", nodeState{log: "1 1", term: 2, commit: 2})
 	r.drain()
 	r.measure(512<<10, "b")
-	r.do("b", SpaceChanged{}, BackupRequested{})
+	r.do("b", space.Changed{}, state.BackupRequested{})
 	require.NotNil(t, r.node("b").task)
 	require.NotNil(t, r.node("b").task.Capture)
 }

@@ -9,12 +9,16 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/pacing"
+	"github.com/raft/raft/internal/driver/part"
+	"github.com/raft/raft/internal/driver/rescue"
+	"github.com/raft/raft/internal/driver/space"
 	proto "github.com/raft/raft/internal/proto"
 )
 
 const roundTrip = heartbeatInterval / 20
 
-var busyAllowance = Allowance{IsBusy: true, CacheBytes: 1 << 30, MayWrite: true}
+var busyAllowance = part.Allowance{IsBusy: true, CacheBytes: 1 << 30, MayWrite: true}
 
 // sparingCluster returns a cluster whose leader a is on a busy host, and has not needed c for its last commit.
 func sparingCluster(t *testing.T) *rig {
@@ -43,7 +47,7 @@ func (r *rig) unsent(to proto.NodeID) int {
 }
 
 func TestCommandWaitsOnceForAFollowerThatHangs(t *testing.T) {
-	for takes, limit := range map[time.Duration]time.Duration{roundTrip: spareRoundTrips * roundTrip, heartbeatInterval / 2: heartbeatInterval} {
+	for takes, limit := range map[time.Duration]time.Duration{roundTrip: pacing.SpareRoundTrips * roundTrip, heartbeatInterval / 2: heartbeatInterval} {
 		r := sparingCluster(t)
 		r.pass(heartbeatInterval / 2)
 		r.commitWithSlow("c", takes)
@@ -61,16 +65,16 @@ func TestCommandWaitsOnceForAFollowerThatHangs(t *testing.T) {
 
 func TestSpareBatchLeavesWhenSomethingNeedsIt(t *testing.T) {
 	for name, change := range map[string]func(*rig, *core.Core){
-		"it is large":         func(r *rig, _ *core.Core) { r.propose("a", strings.Repeat("x", smallBatchBytes)) },
+		"it is large":         func(r *rig, _ *core.Core) { r.propose("a", strings.Repeat("x", pacing.SmallBatchBytes)) },
 		"a member forwards":   func(r *rig, _ *core.Core) { r.ask("b", "a", &proto.ForwardRequest{Kind: proto.ForwardReadIndex}) },
 		"a handover begins":   func(r *rig, _ *core.Core) { r.transfer("a", "c") },
 		"the members change":  func(r *rig, _ *core.Core) { r.change("a", 0, r.demotes("b")); r.drain() },
-		"the leader is unfit": func(r *rig, _ *core.Core) { r.do("a", RepairAsked{IsUnderWay: true}) },
+		"the leader is unfit": func(r *rig, _ *core.Core) { r.do("a", rescue.RepairAsked{IsUnderWay: true}) },
 		"the needed follower is lost": func(r *rig, c *core.Core) {
 			r.do("a", core.AppendLost{To: "b", Term: c.Term(), Err: errors.New("reset")})
 		},
 		"it would leave memory": func(r *rig, _ *core.Core) {
-			r.node("a").driver.Allow(Allowance{IsBusy: true, CacheBytes: 1 << 10})
+			r.node("a").driver.Allow(part.Allowance{IsBusy: true, CacheBytes: 1 << 10})
 			r.propose("a", "y")
 		},
 	} {
@@ -89,7 +93,7 @@ func TestSpareBatchIsNotCompacted(t *testing.T) {
 	for range 7 {
 		r.commitWithSlow("c", roundTrip)
 	}
-	r.do("a", SpaceMeasured{Share: proto.LogShare{Step: 1 << 10, IsLong: true}})
+	r.do("a", space.Measured{Share: proto.LogShare{Step: 1 << 10, IsLong: true}})
 	require.Equal(t, d.core.Log().Last(), r.takeSnapshot("a"))
 	require.Equal(t, 7, r.unsent("c"))
 	require.Equal(t, d.core.Peer("c").Next(), d.core.Log().FirstKept())

@@ -43,7 +43,7 @@ func TestStatusSaysWhy(t *testing.T) {
 	r.do("a", voteAnswered("b", 2, true, nil, notSent("b", "b:1", errors.New("no route"))))
 	require.Contains(t, r.reason("a"), "pre-vote not answered by b: peer unreachable: b at b:1: no route;")
 
-	r = leading(t, nodeState{log: "1 1", term: 2, commit: 2})
+	r = withLeader(t, nodeState{log: "1 1", term: 2, commit: 2})
 	r.drain()
 	refusal.Peer = "a"
 	for message, trouble := range map[core.Event]string{

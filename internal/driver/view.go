@@ -4,6 +4,9 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/membership"
+	"github.com/raft/raft/internal/driver/part"
+	"github.com/raft/raft/internal/driver/standing"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/finding"
 )
@@ -15,7 +18,7 @@ type View struct {
 	SendsIn       proto.Term      // in which this node leads, even as a witness; 0: none
 	WatchedTerm   proto.Term      // whose leader's process is worth watching; 0: none
 	CommonKind    proto.EntryKind // the last kind of entries that all members understand
-	LeaseEnd      time.Duration   // 0: there is no lease
+	LeaseEnd      time.Duration   // until then readers may rely on the lease, and read what is applied; 0: they may not
 
 	SessionNames proto.SessionNames // of the committed configuration
 
@@ -23,32 +26,71 @@ type View struct {
 	Applied         proto.Index
 	Applying        bool // the applier has a task
 	WritingSnapshot bool
-	Damage          error  // nil unless the disk is to be repaired
-	Rescues         uint64 // how many snapshots were taken because of damage; one may have the index of the one before
+	Damage          error // nil unless the disk is to be repaired
 }
 
 // View returns what other layers may know of the driver.
 func (d *Driver) View() View {
+	t := &d.turn
 	v := View{
-		View: d.core.View(), LeaderAddress: d.leaderAddress(),
-		WatchedTerm: d.core.WatchedTerm(), CommonKind: d.commonKind(), LeaseEnd: d.leaseEnd(),
-		IsAsleep: d.isAsleep, Applied: d.applied, Applying: d.applying, WritingSnapshot: d.compaction.writing,
-		Damage: d.damage, Rescues: d.rescue.count, SessionNames: d.core.ConfigurationAt(d.core.Commit()).SessionNames(),
+		View: t.View(), LeaderAddress: t.ServingAddress(), WatchedTerm: t.WatchedTerm(), CommonKind: membership.CommonKind(t),
+		IsAsleep: t.IsAsleep, Applied: t.Applied, Applying: d.state.IsApplying(), WritingSnapshot: d.state.IsWriting(),
+		Damage: d.damage.ToRepair(), SessionNames: t.ConfigurationAt(t.Commit()).SessionNames(),
 	}
-	if v.Role == proto.Leader {
+	if t.Settings().Lease > 0 && t.Applied >= t.Commit() && !d.state.IsHidden(t) && !d.findings().Bars(finding.Answers) {
+		v.LeaseEnd = t.LeaseEnd()
+	}
+	if t.Leads() {
 		v.SendsIn = v.Term
 	}
-	if v.Leader != d.servingLeader() {
-		v.Role, v.Leader, v.WatchedTerm = d.shownRole(), "", 0
+	if v.Leader != t.ServingLeader() {
+		v.Role, v.Leader, v.WatchedTerm = shownRole(t), "", 0
 	}
 	return v
 }
 
-// leaseEnd returns until when readers may rely on the lease and read what is applied, or 0 if they
-// may not.
-func (d *Driver) leaseEnd() time.Duration {
-	if d.core.Settings().Lease == 0 || d.applied < d.core.Commit() || d.hidesState() || d.findings().Bars(finding.Answers) {
-		return 0
+// shownRole returns the role that callers see.
+func shownRole(t *part.Turn) proto.Role {
+	if t.Leads() && t.IsWitness() {
+		return proto.Candidate
 	}
-	return d.core.LeaseEnd()
+	return t.Role()
+}
+
+// setNow sets the time of the turn, and returns what that was. A question between two turns has its own.
+func (d *Driver) setNow(now time.Duration) (was time.Duration) {
+	was, d.turn.Now = d.turn.Now, now
+	return was
+}
+
+// MembershipView returns this node's relation to its cluster.
+func (d *Driver) MembershipView(now time.Duration) standing.MembershipView {
+	return d.standing.View(d.standingFacts(now))
+}
+
+// HasLostDisk reports whether the cluster is known to have counted on an earlier incarnation of this node, or has given up
+// the present one for a repair.
+func (d *Driver) HasLostDisk() bool { return d.standing.HasLostDisk(&d.turn) }
+
+// Shortfall returns the members on which a leader cannot count, and which cannot tell that themselves.
+func (d *Driver) Shortfall(now time.Duration) membership.Shortfall {
+	defer d.setNow(d.setNow(now))
+	return d.members.Shortfall(&d.turn)
+}
+
+// OneCopySince returns Status.OneCopySince, and whether there is one.
+func (d *Driver) OneCopySince() (time.Duration, bool) { return d.witness.OneCopySince() }
+
+// AwaitsState reports whether the state machine holds the state of an earlier replica, and only a leader can end that.
+func (d *Driver) AwaitsState() bool { return d.state.AwaitsLeader(&d.turn) }
+
+// HasState reports whether the state machine holds a state of the cluster, and is not about to get another one.
+func (d *Driver) HasState() bool { return !d.state.IsHidden(&d.turn) && !d.core.IsWitness() }
+
+// IsDamaged reports whether the files have damage that this node has found, and has not got rid of.
+func (d *Driver) IsDamaged() bool { return d.damage.IsOnDisk(&d.turn) }
+
+// MayGiveUpDisk reports whether the log records a leader's consent to a repair of this node. That leader had a good copy.
+func (d *Driver) MayGiveUpDisk() bool {
+	return d.core.Configuration().Intents[d.core.ID()].Stage == proto.StageMayRepair
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/state"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/test/testenv"
 )
@@ -91,7 +91,7 @@ func compacted(w *world) {
 	founded(w)
 	w.settle()
 	for _, m := range w.machines {
-		m.run.replica.Post(driver.SnapshotRequested{Done: func(proto.Index, error) {}})
+		m.run.replica.Post(state.SnapshotRequested{Done: func(proto.Index, error) {}})
 	}
 	w.work()
 }

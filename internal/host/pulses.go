@@ -60,7 +60,7 @@ func (h *Host) Pulse() (alarm time.Duration) {
 	return alarm
 }
 
-// stall returns [driver.HostState.Stall]. The lock of the pulses is held.
+// stall returns [part.Host.Stall]. The lock of the pulses is held.
 func (h *Host) stall() time.Duration {
 	if wait := h.pulses.stall.wait; wait >= h.settings.DiskStallLimit {
 		return wait

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/membership"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -57,7 +57,7 @@ func (p *addMember) plan(m *StepContext) Action {
 	switch {
 	case !s.IsMember():
 		p.state = addProposing
-		e := driver.ChangeRequested{
+		e := membership.ChangeRequested{
 			Changes:             []proto.MemberChange{{Kind: proto.ChangeAdd, Member: proto.MergeMember(p.member, proto.Member{Role: proto.Learner})}},
 			MayAwaitIncarnation: p.member.Role == proto.Learner,
 		}
@@ -71,7 +71,7 @@ func (p *addMember) plan(m *StepContext) Action {
 		return p.proposeUpdate(m, s.Member, s.Intent.WithoutRemoval())
 	case s.Role == p.member.Role:
 		p.state = addCheckingIncarnation
-		return observe(id, driver.IncarnationKnown)
+		return observe(id, membership.IncarnationKnown)
 	}
 	updated, next := proto.MergeMember(proto.MergeMember(s.Member, p.member), proto.Member{Role: proto.Learner}), s.Intent
 	if p.ownsIntent = !proto.Votes(s.Intent.Role); p.ownsIntent {
@@ -83,7 +83,7 @@ func (p *addMember) plan(m *StepContext) Action {
 }
 
 func (p *addMember) proposeUpdate(m *StepContext, member proto.Member, next proto.Intent) Action {
-	e := driver.UpdateChange(member, next)
+	e := membership.UpdateChange(member, next)
 	p.state, e.Expected = addUpdatingIntent, m.Configuration.Index
 	return m.change(e)
 }
@@ -108,7 +108,7 @@ func (p *addMember) afterChange(m *StepContext) Action {
 
 func (p *addMember) await() Action {
 	p.state = addAwaitingPromotion
-	return awaitIntent(driver.IntentAwaited{ID: p.member.ID, Role: proto.Voter})
+	return awaitIntent(membership.IntentAwaited{ID: p.member.ID, Role: proto.Voter})
 }
 
 // afterWait never returns ErrNotAccepted, because the intent is in the log.
@@ -128,5 +128,5 @@ func (p *addMember) afterWait(m *StepContext) Action {
 func (p *addMember) withdraw(m *StepContext) Action {
 	p.state, p.withdrawal = addWithdrawing, m.Ended
 	m.IsLasting, m.Alarm = true, m.Now+10*m.ElectionTimeout
-	return awaitIntent(driver.IntentAwaited{ID: p.member.ID, Role: proto.Voter, Withdrawal: m.Ended, StatedAfter: p.proposedAfter})
+	return awaitIntent(membership.IntentAwaited{ID: p.member.ID, Role: proto.Voter, Withdrawal: m.Ended, StatedAfter: p.proposedAfter})
 }

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/raft/raft/internal/core"
-	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/membership"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -49,7 +49,7 @@ func (p *admitMember) removalError(m *StepContext) error {
 	if s, err := m.committedSlot(p.joiner.Member.ID); err != nil || s.ID != "" {
 		return cmp.Or(err, proto.ErrChangeInProgress)
 	}
-	return driver.RemovedError(p.joiner.Member.ID)
+	return membership.RemovedError(p.joiner.Member.ID)
 }
 
 func (p *admitMember) next(m *StepContext) Action {
@@ -112,7 +112,7 @@ func (p *admitMember) decide(m *StepContext) Action {
 	}
 	mayBeRemoved := m.Configuration.LastRemoval > j.Generation
 	if err == nil && s.ID == "" && (j.Generation > 0 && mayBeRemoved || j.KeepsRole) {
-		err = driver.RemovedError(j.Member.ID)
+		err = membership.RemovedError(j.Member.ID)
 	}
 	if err != nil {
 		return fail(err)
@@ -132,7 +132,9 @@ func (p *admitMember) decide(m *StepContext) Action {
 	switch refusal := m.refuseIfStale(p.request, j.Member.ID); {
 	case isGranted && (s.IsMember() && (s.Incarnation == j.Incarnation || s.Incarnation == proto.AwaitedIncarnation) || s.IsVacant && s.Intent.Incarnation == j.Incarnation):
 		p.state = admitEnsuring
-		p.delegate = &OneAction{Begin: func(*StepContext) Action { return awaitIntent(driver.IntentAwaited{ID: s.ID, Role: s.Intended().Role}) }}
+		p.delegate = &OneAction{Begin: func(*StepContext) Action {
+			return awaitIntent(membership.IntentAwaited{ID: s.ID, Role: s.Intended().Role})
+		}}
 		return p.stepDelegate(m)
 	case refusal != nil:
 		return refusal

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/raft/raft/internal/core"
-	"github.com/raft/raft/internal/driver"
 	"github.com/raft/raft/internal/driver/fitness"
+	"github.com/raft/raft/internal/driver/part"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -35,7 +35,7 @@ type peerAnswer struct {
 }
 
 func newInitialMembers(s *Settings) initialMembers {
-	others := driver.Without(proto.SortedKeys(s.Peers), s.Self.ID)
+	others := part.Without(proto.SortedKeys(s.Peers), s.Self.ID)
 	return initialMembers{others: others, fingerprint: s.OfPeers(), answers: make([]peerAnswer, len(others))}
 }
 
@@ -170,5 +170,5 @@ func (p *joinCluster) endAttempt(m *StepContext, err error) Action {
 
 // firstByRank returns the initial member that should lead.
 func firstByRank(s *Settings, witness proto.NodeID) proto.NodeID {
-	return slices.MinFunc(driver.Without(proto.SortedKeys(s.Peers), witness), func(a, b proto.NodeID) int { return fitness.CompareRanks(s.Group, a, b) })
+	return slices.MinFunc(part.Without(proto.SortedKeys(s.Peers), witness), func(a, b proto.NodeID) int { return fitness.CompareRanks(s.Group, a, b) })
 }

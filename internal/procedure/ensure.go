@@ -6,7 +6,8 @@ import (
 	"fmt"
 
 	"github.com/raft/raft/internal/core"
-	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/membership"
+	"github.com/raft/raft/internal/driver/part"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -88,9 +89,9 @@ func (p *ensureMember) next(m *StepContext) Action {
 		return p.plan(m)
 	case ensureWatchingOldAddress:
 		p.isAtAddress = true
-		return p.askForIncarnation(ensureAskingNewAddress, driver.ForFirstAnswer)
+		return p.askForIncarnation(ensureAskingNewAddress, membership.ForFirstAnswer)
 	case ensureWatchingOldIncarnation:
-		return p.askForIncarnation(ensureAskingNewIncarnation, driver.ForIncarnation)
+		return p.askForIncarnation(ensureAskingNewIncarnation, membership.ForIncarnation)
 	case ensureAskingNewAddress, ensureAskingNewIncarnation:
 		return p.afterIncarnation(m)
 	case ensureUpdating:
@@ -154,9 +155,9 @@ func (p *ensureMember) slot(m *StepContext) (proto.Slot, error) {
 	switch {
 	case err != nil:
 	case s.ID == "" && (isLater && m.Removals.MayHaveRemoved(id, p.overruledAfter) || p.original.ID != ""):
-		err = driver.RemovedError(id)
+		err = membership.RemovedError(id)
 	case isLater && proto.Votes(p.member.Role) && s.Intent.Role == proto.Learner:
-		err = driver.DemotedError(id)
+		err = membership.DemotedError(id)
 	case p.known == nil && p.consent != nil && s.Generation != p.consent.generation:
 		err = fmt.Errorf("%w: %s was changed since it was admitted", proto.ErrChangeInProgress, id)
 	case p.known != nil && (s.Generation != p.known.Generation || !proto.EqualMembers(s.Member, p.known.Member)):
@@ -178,9 +179,9 @@ func (p *ensureMember) plan(m *StepContext) Action {
 	p.isAtAddress = s.ID == m.Self.ID || wanted.Address == s.Address
 	switch other, _ := p.otherAddress(m); {
 	case !s.IsMember() && other != "" && p.state != ensureLocating:
-		return p.askForIncarnation(ensureLocating, driver.ForIncarnation)
+		return p.askForIncarnation(ensureLocating, membership.ForIncarnation)
 	case !s.IsMember():
-		e := driver.Addition(m.Configuration, wanted, m.Self.ID, m.Self.Address)
+		e := membership.Addition(m.Configuration, wanted, m.Self.ID, m.Self.Address)
 		p.state, e.Expected = ensureAdding, m.Configuration.Index
 		return m.change(e)
 	case p.consent != nil && proto.IncarnationsDiffer(s.Incarnation, p.consent.incarnation):
@@ -194,15 +195,15 @@ func (p *ensureMember) plan(m *StepContext) Action {
 
 func (p *ensureMember) watch(state ensureState) Action {
 	p.state = state
-	return observe(p.member.ID, driver.IncarnationSilent)
+	return observe(p.member.ID, membership.IncarnationSilent)
 }
 
-func (p *ensureMember) askForIncarnation(state ensureState, purpose driver.IncarnationQueryPurpose) Action {
+func (p *ensureMember) askForIncarnation(state ensureState, purpose membership.QueryPurpose) Action {
 	p.state = state
 	member := proto.MergeMember(p.original.Member, p.member)
 	member.ID = p.member.ID // a newcomer has no slot
-	return AskDriver{Event: func(done driver.Done) core.Event {
-		return driver.IncarnationRequested{Member: member, Purpose: purpose, Done: done}
+	return AskDriver{Event: func(done part.Done) core.Event {
+		return membership.IncarnationRequested{Member: member, Purpose: purpose, Done: done}
 	}}
 }
 
@@ -245,22 +246,22 @@ func (p *ensureMember) update(m *StepContext) Action {
 }
 
 func (p *ensureMember) proposeUpdate(m *StepContext, state ensureState, member proto.Member, next proto.Intent) Action {
-	e := driver.ChangeRequested{Changes: []proto.MemberChange{{Kind: proto.ChangeUpdate, Member: member}}}
+	e := membership.ChangeRequested{Changes: []proto.MemberChange{{Kind: proto.ChangeUpdate, Member: member}}}
 	if next != (proto.Intent{}) {
-		e = driver.UpdateChange(member, next)
+		e = membership.UpdateChange(member, next)
 	}
 	p.state, e.Expected = state, m.Configuration.Index
 	return m.change(e)
 }
 
-// check finds out whether the member counts. entry is that of [driver.ObservationRequested].
+// check finds out whether the member counts. entry is that of [membership.ObservationRequested].
 func (p *ensureMember) check(m *StepContext, entry proto.Index) Action {
 	if p.member.ID == m.Self.ID {
 		return Finish{}
 	}
 	p.state = ensureCheckingIncarnation
-	return AskDriver{Event: func(done driver.Done) core.Event {
-		return driver.ObservationRequested{ID: p.member.ID, Goal: driver.IncarnationKnown, Entry: entry, Done: done}
+	return AskDriver{Event: func(done part.Done) core.Event {
+		return membership.ObservationRequested{ID: p.member.ID, Goal: membership.IncarnationKnown, Entry: entry, Done: done}
 	}}
 }
 
@@ -286,7 +287,7 @@ func (p *ensureMember) vacate(m *StepContext) Action {
 		next.Role = proto.Learner
 	}
 	p.state = ensureVacating
-	return m.change(driver.ChangeRequested{
+	return m.change(membership.ChangeRequested{
 		Expected: m.Configuration.Index, Changes: []proto.MemberChange{{Kind: proto.ChangeVacate, Member: vacancy}},
 		Intents: map[proto.NodeID]proto.Intent{s.ID: next},
 	})
@@ -295,5 +296,5 @@ func (p *ensureMember) vacate(m *StepContext) Action {
 func (p *ensureMember) await(m *StepContext) Action {
 	p.state = ensureAwaitingRole
 	role := cmp.Or(p.member.Role, m.Configuration.Slot(p.member.ID).Intended().Role, proto.Voter)
-	return awaitIntent(driver.IntentAwaited{ID: p.member.ID, Role: role})
+	return awaitIntent(membership.IntentAwaited{ID: p.member.ID, Role: role})
 }

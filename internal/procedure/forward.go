@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/reading"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -105,7 +105,7 @@ func (p *forwardCall) afterCall(m *StepContext) Action {
 
 // awaitForwarded waits until this node has applied an entry that the leader has reported as committed.
 func awaitForwarded(index proto.Index) Action {
-	return awaitRead(&driver.ReadWait{Options: proto.ReadOptions{Level: proto.ReadLocal, MinIndex: index}, Forwarded: true})
+	return awaitRead(&reading.Wait{Options: proto.ReadOptions{Level: proto.ReadLocal, MinIndex: index}, Forwarded: true})
 }
 
 // CommandError assigns the error of a forwarded command to one of the two classes. If the leader

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
-	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/peers"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -23,7 +23,7 @@ type bootstrapCluster struct {
 	mayHaveDone bool          // a commit was sent
 	lastError   error
 	refusal     error  // that ends the call unless this node heals; nil once a consent is asked for
-	received    uint64 // see [driver.MembershipView]
+	received    uint64 // see [standing.MembershipView]
 
 	nameSearch *nameSearch // nil while this node belongs to no cluster, or to that of the attempt
 }
@@ -201,7 +201,7 @@ func (p *bootstrapCluster) check(m *StepContext) error {
 
 func (p *bootstrapCluster) call(m *StepContext) Action {
 	to, call := p.attempt.next()
-	m.emit(driver.InitialMembersNamed{Members: append(slices.Clip(p.members), to)})
+	m.emit(peers.InitialMembersNamed{Members: append(slices.Clip(p.members), to)})
 	if call.Step == proto.FoundConsent {
 		p.refusal = nil
 	}

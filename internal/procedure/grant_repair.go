@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/membership"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -69,7 +69,7 @@ func (p *grantRepair) Step(m *StepContext) Action {
 		if s.IsVacant {
 			return p.Step(m)
 		}
-		return observe(id, driver.QuorumWithout)
+		return observe(id, membership.QuorumWithout)
 	case grantCheckingFiles:
 		m.Alarm = m.Now + 4*m.ElectionTimeout
 		return CheckFiles{10 * m.ElectionTimeout}
@@ -82,7 +82,7 @@ func (p *grantRepair) Step(m *StepContext) Action {
 func (p *grantRepair) grant(m *StepContext) Action {
 	s := m.Committed.Slot(p.request.From)
 	if s.ID == "" {
-		return fail(driver.RemovedError(p.request.From))
+		return fail(membership.RemovedError(p.request.From))
 	}
 	return Finish{Result: proto.Result{Response: proto.NewTicket(m.Header.Fingerprint, m.Committed, s.Intended()).Marshal()}}
 }
@@ -120,7 +120,7 @@ func (p *grantRepair) slot(m *StepContext) (proto.Slot, error) {
 // proposeConsent appends a new entry even if the member has the consent already. A promotion needs an answer of
 // the old incarnation after that entry, so none can rest on what the member said before it asked.
 func (p *grantRepair) proposeConsent(m *StepContext, s proto.Slot) Action {
-	e := driver.ConsentToRepair(s)
+	e := membership.ConsentToRepair(s)
 	e.Expected = p.basis
 	return m.change(e)
 }

@@ -9,6 +9,9 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/part"
+	"github.com/raft/raft/internal/driver/peers"
+	"github.com/raft/raft/internal/driver/standing"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -61,7 +64,7 @@ func newJoinCluster(s *Settings) *joinCluster {
 func (p *joinCluster) Step(m *StepContext) Action {
 	if p.warnAt == 0 {
 		p.warnAt = m.Now + 10*m.ElectionTimeout // the others may start a little later
-		m.emit(driver.JoinChanged{})
+		m.emit(standing.JoinChanged{})
 	}
 	switch {
 	case m.Ended != nil:
@@ -86,7 +89,7 @@ func (p *joinCluster) decide(m *StepContext) Action {
 	f, isJoined := &p.initialMembers, m.Counts && p.isContentWith(m.Configuration.Slot(m.Self.ID))
 	switch {
 	case isJoined && m.IsSettled && m.IsCurrent, p.request.OnlyLooks && !isNew:
-		m.emit(driver.JoinChanged{IsOver: true})
+		m.emit(standing.JoinChanged{IsOver: true})
 		m.setBlockedReason("")
 		return Finish{}
 	case m.IsLeaving: // it stops with ErrRemoved, unless a later entry adds it again
@@ -144,7 +147,7 @@ func (p *joinCluster) contacts(m *StepContext) (ids []proto.NodeID) {
 	for _, member := range m.Configuration.Members {
 		ids = append(ids, member.ID)
 	}
-	return driver.Without(driver.Without(append(ids, m.NewLeader), ""), m.Self.ID)
+	return part.Without(part.Without(append(ids, m.NewLeader), ""), m.Self.ID)
 }
 
 // ask asks a peer to admit this node. The leader continues even if the call times out.
@@ -168,9 +171,9 @@ func (p *joinCluster) handleResponse(m *StepContext) Action {
 	var response proto.JoinResponse
 	_, err := m.answer(peer)
 	if errors.Is(err, proto.ErrWrongCluster) {
-		m.emit(driver.JoinAsked{Peer: peer, Err: err})
+		m.emit(peers.JoinAsked{Peer: peer, Err: err})
 	} else {
-		m.emit(driver.JoinAsked{Peer: peer, Err: m.Result.Err})
+		m.emit(peers.JoinAsked{Peer: peer, Err: m.Result.Err})
 	}
 	if r := m.Result.Response; r != nil {
 		response = proto.DecodeJoinResponse(r.Payload)
@@ -211,7 +214,7 @@ func (p *joinCluster) handleResponse(m *StepContext) Action {
 
 func (p *joinCluster) warn(m *StepContext, action string, peer proto.NodeID, fact string) {
 	if m.Now >= p.warnAt {
-		p.warnAt = m.Now + driver.LogInterval
+		p.warnAt = m.Now + peers.LogInterval
 		m.warn(action, peer, fact)
 	}
 }

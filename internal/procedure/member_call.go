@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
-	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/leading"
+	"github.com/raft/raft/internal/driver/membership"
+	"github.com/raft/raft/internal/driver/reading"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -31,7 +33,7 @@ func ForMemberCall(kind proto.ForwardKind, c proto.MemberCall) Procedure {
 		if i := slices.IndexFunc(c.Changes, func(change proto.MemberChange) bool { return change.Kind >= proto.ChangeVacate }); i >= 0 {
 			return fail(fmt.Errorf("%w: unknown kind of change %d", proto.ErrInvalidChange, c.Changes[i].Kind))
 		}
-		return m.change(driver.ChangeRequested{Expected: c.Expected, Changes: c.Changes})
+		return m.change(membership.ChangeRequested{Expected: c.Expected, Changes: c.Changes})
 	}}
 }
 
@@ -45,7 +47,7 @@ func (p *transferLeadership) Step(m *StepContext) Action {
 	switch {
 	case !p.hasBegun:
 		p.hasBegun = true
-		return transfer(driver.TransferRequested{To: p.to})
+		return transfer(leading.TransferRequested{To: p.to})
 	case m.Result.Err != nil && errors.Is(m.Ended, proto.ErrNotAccepted): // this node stops, and may have asked its successor
 		return fail(afterChange(m.Ended))
 	case m.Result.Err != nil && m.Ended != nil:
@@ -132,7 +134,7 @@ func (p *confirmRead) Step(m *StepContext) Action {
 		return m.pause(m.HeartbeatInterval)
 	default:
 		p.isReading = true
-		return awaitRead(&driver.ReadWait{Options: proto.ReadOptions{Level: proto.ReadConfirmed}, OfLog: true})
+		return awaitRead(&reading.Wait{Options: proto.ReadOptions{Level: proto.ReadConfirmed}, OfLog: true})
 	}
 }
 

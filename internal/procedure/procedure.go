@@ -7,6 +7,11 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/leading"
+	"github.com/raft/raft/internal/driver/membership"
+	"github.com/raft/raft/internal/driver/part"
+	"github.com/raft/raft/internal/driver/reading"
+	"github.com/raft/raft/internal/driver/standing"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -58,6 +63,7 @@ type StepContext struct {
 	*Settings
 	Now    time.Duration
 	Result ActionResult
+	Number uint64 // no other step in this replica has it
 
 	Confirmations *Confirmations // shared by the procedures of a replica
 
@@ -67,7 +73,7 @@ type StepContext struct {
 
 	// Zero between two disks.
 	driver.View
-	driver.MembershipView
+	standing.MembershipView
 
 	LeaderContacts      []LeaderContact // between two disks: the last request of a leader from each cluster since the step before
 	MayGetHeartbeatSoon bool            // between two disks: sleeping groups of other hosts have yet to send heartbeats here
@@ -117,7 +123,7 @@ type (
 	}
 	// AskDriver passes an event to the driver, and waits for its result.
 	AskDriver struct {
-		Event     func(driver.Done) core.Event
+		Event     func(part.Done) core.Event
 		Cancel    core.Event // for the driver, if the action is abandoned; may be nil
 		IsAChange bool       // so its outcome is unknown if it is abandoned
 	}
@@ -199,11 +205,12 @@ func (m *StepContext) committedSlot(id proto.NodeID) (proto.Slot, error) {
 }
 
 // change asks the driver for a change of the members.
-func (m *StepContext) change(e driver.ChangeRequested) Action {
+func (m *StepContext) change(e membership.ChangeRequested) Action {
 	if err := m.checkAddresses(e.Changes); err != nil {
 		return fail(err)
 	}
-	return AskDriver{Event: func(done driver.Done) core.Event { e.Done = done; return e }, Cancel: driver.ChangeCancelled{Changes: e.Changes}, IsAChange: true}
+	e.ID = m.Number
+	return AskDriver{Event: func(done part.Done) core.Event { e.Done = done; return e }, Cancel: membership.ChangeCancelled{ID: e.ID}, IsAChange: true}
 }
 
 // checkAddresses returns an error if some member could not be dialed after the changes.
@@ -230,22 +237,22 @@ func (m *StepContext) checkAddresses(changes []proto.MemberChange) error {
 	return nil
 }
 
-func observe(id proto.NodeID, goal driver.ObservationGoal) Action {
-	return AskDriver{Event: func(done driver.Done) core.Event {
-		return driver.ObservationRequested{ID: id, Goal: goal, Done: done}
+func observe(id proto.NodeID, goal membership.ObservationGoal) Action {
+	return AskDriver{Event: func(done part.Done) core.Event {
+		return membership.ObservationRequested{ID: id, Goal: goal, Done: done}
 	}}
 }
 
-func awaitIntent(e driver.IntentAwaited) Action {
-	return AskDriver{Event: func(done driver.Done) core.Event { e.Done = done; return &e }, Cancel: driver.IntentWaitCancelled{Wait: &e}}
+func awaitIntent(e membership.IntentAwaited) Action {
+	return AskDriver{Event: func(done part.Done) core.Event { e.Done = done; return &e }, Cancel: membership.IntentWaitCancelled{Wait: &e}}
 }
 
-func awaitRead(w *driver.ReadWait) Action {
-	return AskDriver{Event: func(done driver.Done) core.Event { w.Done = done; return w }, Cancel: driver.ReadCancelled{Wait: w}}
+func awaitRead(w *reading.Wait) Action {
+	return AskDriver{Event: func(done part.Done) core.Event { w.Done = done; return w }, Cancel: reading.Cancelled{Wait: w}}
 }
 
-func transfer(e driver.TransferRequested) Action {
-	return AskDriver{Event: func(done driver.Done) core.Event { e.Done = done; return e }}
+func transfer(e leading.TransferRequested) Action {
+	return AskDriver{Event: func(done part.Done) core.Event { e.Done = done; return e }}
 }
 
 // isMismatch reports whether a change was refused because it expected an earlier configuration.

@@ -8,6 +8,8 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/peers"
+	"github.com/raft/raft/internal/driver/rescue"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -55,7 +57,6 @@ type requestState uint8
 const (
 	requestPausing requestState = iota
 	requestCheckingMovable
-	requestTransferring
 	requestAskingLeader
 )
 
@@ -63,7 +64,7 @@ func (p *RequestRepair) Step(m *StepContext) Action {
 	err := m.Result.Err
 	if p.state == requestAskingLeader {
 		_, err = m.ticket(p.leader)
-		m.emit(driver.RepairAsked{IsUnderWay: err == nil && m.Damage != nil})
+		m.emit(rescue.RepairAsked{IsUnderWay: err == nil && m.Damage != nil})
 	}
 	switch {
 	case m.Ended != nil || m.Damage == nil: // compaction has removed the file meanwhile
@@ -77,13 +78,15 @@ func (p *RequestRepair) Step(m *StepContext) Action {
 	case p.state == requestAskingLeader:
 		m.emit(driver.NodeFailed{Err: m.Damage})
 		return Finish{}
-	case m.Role == proto.Leader && p.state == requestCheckingMovable:
-		return p.handOver(m)
-	case m.Leader == "" || m.Role == proto.Leader:
+	case m.Role == proto.Leader && len(m.Configuration.Members) < 3:
+		return p.pause(m, errors.New("the other voters are not a majority"))
+	case m.Role == proto.Leader: // the driver hands over
+		return p.pause(m, errors.New("no other voter has taken over as leader"))
+	case m.Leader == "":
 		return p.pause(m, errors.New("no leader is known"))
 	default:
 		p.state, p.leader = requestAskingLeader, m.Leader
-		m.emit(driver.RepairAsked{IsUnderWay: true})
+		m.emit(rescue.RepairAsked{IsUnderWay: true})
 		return m.askForRepair(m.Header, "")
 	}
 }
@@ -98,16 +101,6 @@ func (m *StepContext) askForRepair(header proto.Header, address string) Action {
 		request.Payload = []byte(fromWitness)
 	}
 	return AskPeer{Request: request, Timeout: 10 * m.ElectionTimeout, Address: address}
-}
-
-// handOver leaves the choice to the driver, which prefers voters without damage. Even the only other voter
-// takes over if there is a third member, whose repair may need a leader with a good copy.
-func (p *RequestRepair) handOver(m *StepContext) Action {
-	if len(driver.Without(m.Configuration.Incoming, m.Self.ID)) == 0 || len(m.Configuration.Members) < 3 {
-		return p.pause(m, errors.New("the other voters are not a majority"))
-	}
-	p.state = requestTransferring
-	return transfer(driver.TransferRequested{IsForDamage: true})
 }
 
 func (p *RequestRepair) pause(m *StepContext, err error) Action {
@@ -127,64 +120,6 @@ func (m *StepContext) ticket(leader proto.NodeID) (*proto.Ticket, error) {
 		return nil, err
 	}
 	return proto.DecodeTicket(result.Response, m.Self.ID)
-}
-
-// ResignDamaged transfers leadership because a read for a follower has found damage. The node then keeps serving
-// until it is repaired. If it fell silent at once, the others might be no majority, because that follower may be
-// returning from a repair itself.
-type ResignDamaged struct {
-	driver.DamagedRead
-	attempts int
-	retryAt  time.Duration
-	state    resignState
-}
-
-type resignState uint8
-
-const (
-	resignStart resignState = iota
-	resignPausing
-	resignTransferring
-	resignCheckingFiles // so that a scrub reports the damage
-)
-
-func (p *ResignDamaged) Step(m *StepContext) Action {
-	switch err := m.Result.Err; {
-	case m.Ended != nil || p.state == resignCheckingFiles:
-		return Finish{}
-	case p.isObsolete(m):
-		m.emit(driver.DamageReplaced{Read: p.Read})
-		p.state = resignCheckingFiles
-		return CheckFiles{m.ElectionTimeout / 2}
-	case p.state == resignPausing && m.Now < p.retryAt:
-		return m.pause(min(m.HeartbeatInterval, p.retryAt-m.Now))
-	case p.state == resignPausing:
-		p.state, m.Alarm = resignTransferring, m.Now+m.HeartbeatInterval
-		return transfer(driver.TransferRequested{IsForDamage: true})
-	case m.Result.IsDue: // a transfer may wait long for its successor
-		m.Alarm = m.Now + m.HeartbeatInterval
-		return KeepWaiting{}
-	case p.state == resignTransferring && (err == nil || errors.Is(err, proto.ErrNotLeader)):
-		p.state = resignCheckingFiles
-		return CheckFiles{m.ElectionTimeout / 2}
-	case p.attempts == 10:
-		m.emit(driver.ReadDamaged{Read: p.Read, IsFinal: true})
-		return Finish{}
-	default:
-		p.state, p.attempts, p.retryAt = resignPausing, p.attempts+1, m.Now+m.ElectionTimeout
-		return m.pause(m.HeartbeatInterval)
-	}
-}
-
-// isObsolete reports whether a snapshot has taken the place of the damaged bytes. The follower can have that one,
-// and may be the voter that a handover or the majority needs, so this is checked at each heartbeat interval.
-func (p *ResignDamaged) isObsolete(m *StepContext) bool {
-	switch read := p.Read.(type) {
-	case core.ChunkRead:
-		return read.ID.Index < m.Snapshot || p.Rescues < m.Rescues
-	default:
-		return read.(core.EntriesRead).First < m.First
-	}
 }
 
 // DamagedDisk is what a node knows about a disk that it cannot use.
@@ -275,7 +210,7 @@ func (p *ReplaceDisk) listen(m *StepContext) Action {
 		return p.giveUp(p.refusal)
 	}
 	if m.Now >= p.giveUpAt {
-		p.giveUpAt = m.Now + driver.LogInterval
+		p.giveUpAt = m.Now + peers.LogInterval
 		m.setBlockedReason("its repair has to wait: " + proto.ErrorText(p.refusal) + "; " + proto.ErrorText(p.Damage))
 		m.warn("repair has to wait", p.leader, proto.ErrorText(p.refusal))
 	}

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/raft/raft/internal/core"
-	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/membership"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -51,7 +51,7 @@ func (p *replaceMember) plan(m *StepContext) Action {
 	case id == p.old:
 		err = fmt.Errorf("%w: %s cannot replace itself: EnsureMember replaces the data of a member", proto.ErrInvalidChange, id)
 	case s.ID == "" && isLater && m.Removals.MayHaveRemoved(id, p.overruledAfter):
-		err = driver.RemovedError(id)
+		err = membership.RemovedError(id)
 	case s.ID != "" && s.Address != p.member.Address:
 		err = fmt.Errorf("%w: %s, at %s", proto.ErrMemberExists, id, s.Address)
 	case s.ID != "" && (old.ID == "" || s.Intent.Replaces == p.old):
@@ -73,7 +73,7 @@ func (p *replaceMember) plan(m *StepContext) Action {
 		next = s.Intent.WithRole(next.Role, proto.FallbackStay)
 	}
 	change.Member.Role, next.Replaces, p.state = proto.Learner, p.old, swapProposing
-	return m.change(driver.ChangeRequested{
+	return m.change(membership.ChangeRequested{
 		Expected: m.Configuration.Index, Changes: []proto.MemberChange{change}, Intents: map[proto.NodeID]proto.Intent{id: next},
 	})
 }
@@ -90,5 +90,5 @@ func (p *replaceMember) checkNoOther(c proto.Configuration) error {
 
 func (p *replaceMember) await() Action {
 	p.state = swapAwaiting
-	return awaitIntent(driver.IntentAwaited{ID: p.member.ID, Replaces: p.old})
+	return awaitIntent(membership.IntentAwaited{ID: p.member.ID, Replaces: p.old})
 }

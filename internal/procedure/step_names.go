@@ -42,8 +42,6 @@ func StepOf(p Procedure) string {
 		return fmt.Sprint("excusing ", p.state)
 	case *RequestRepair:
 		return fmt.Sprint("offering ", p.state)
-	case *ResignDamaged:
-		return fmt.Sprint("resigning ", p.state)
 	case *ReplaceDisk:
 		return fmt.Sprint("replacing ", p.state)
 	case *rejoin:
@@ -85,7 +83,6 @@ func AllSteps() (steps []string) {
 	add("joining", 0, 1)
 	add("excusing", uint8(grantAskingApplication), uint8(grantProposing))
 	add("offering", uint8(requestPausing), uint8(requestAskingLeader))
-	add("resigning", uint8(resignPausing), uint8(resignCheckingFiles))
 	add("replacing", uint8(replaceClosing), uint8(replaceOpening))
 	add("returning", uint8(rejoinAsking), uint8(rejoinDiscardingTicket))
 	add("swapping", uint8(swapProposing), uint8(swapAwaiting))

@@ -13,6 +13,8 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/compare"
+	"github.com/raft/raft/internal/driver/state"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/session"
 	"github.com/raft/raft/internal/store"
@@ -54,13 +56,13 @@ type applier struct {
 	commands []Command
 	results  []ApplyResult
 	steps    []sessionStep // of the session entries in the chunk
-	repeats  []proto.Index // for the next event, see [driver.EntriesApplied]
+	repeats  []proto.Index // for the next event, see [state.EntriesApplied]
 }
 
 // reporter receives the events of an applier.
 type reporter interface {
 	Post(core.Event)
-	postApplied(driver.EntriesApplied)
+	postApplied(state.EntriesApplied)
 }
 
 func newApplier(machine MachineFuncs, sessions *session.Table, storage store.Storage, readBytes int,
@@ -140,12 +142,12 @@ func (a *applier) applyAll(task *driver.ApplyTask) error {
 		a.reached, a.midChange = proto.LastIndex(entries), false
 		next = proto.LastIndex(entries) + 1
 		a.syncFirstCommands(entries)
-		a.report(driver.EntriesApplied{Index: next - 1, Bytes: entries.Size(), Done: next > task.Last})
+		a.report(state.EntriesApplied{Index: next - 1, Bytes: entries.Size(), Done: next > task.Last})
 	}
 	return nil
 }
 
-func (a *applier) report(e driver.EntriesApplied) {
+func (a *applier) report(e state.EntriesApplied) {
 	e.Repeats, a.repeats = a.repeats, nil
 	a.replica.postApplied(e)
 }
@@ -184,7 +186,7 @@ func (a *applier) applyInChunks(entries proto.Entries) error {
 		}
 		now := a.now()
 		if now-reported >= SlowChunk { // otherwise the end of the task comes soon enough
-			a.report(driver.EntriesApplied{Index: entry.Index})
+			a.report(state.EntriesApplied{Index: entry.Index})
 			reported = now
 		}
 		if took := now - start; took < SlowChunk {
@@ -334,20 +336,20 @@ func (a *applier) lastGathered() (last proto.Index) {
 }
 
 // capture has the state machine capture its state, return its checksum, or only make it durable.
-func (a *applier) capture(task *driver.CaptureTask) (err error) {
+func (a *applier) capture(task *state.CaptureTask) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = ofApplication(fmt.Errorf("state machine panicked while it was asked for a snapshot of entry %d: %v\n%s", task.Metadata.Index, p, debug.Stack()))
 		}
 	}()
-	captured := driver.StateCaptured{Job: proto.SnapshotJob{Metadata: task.Metadata, Backup: task.Backup, ForChecksum: task.ForChecksum}}
+	captured := state.Captured{Job: proto.SnapshotJob{Metadata: task.Metadata, Backup: task.Backup, ForChecksum: task.ForChecksum}}
 	switch {
 	case task.SyncOnly:
 		a.replica.Post(a.persist(task.Metadata.EntryID, false))
 		return nil
 	case task.ForChecksum && a.machine.Checksum != nil:
 		sum, err := a.machine.Checksum()
-		a.replica.Post(driver.ChecksumComputed{Index: task.Metadata.Index, Sum: sum, Err: err})
+		a.replica.Post(compare.ChecksumComputed{Index: task.Metadata.Index, Sum: sum, Err: err})
 		return nil
 	case task.SyncsFirst:
 		captured.Synced = a.persist(task.Metadata.EntryID, true)
@@ -386,5 +388,5 @@ func ApplyAlone(machine MachineFuncs, sessions *session.Table, storage store.Sto
 // eventList is a reporter that collects.
 type eventList []core.Event
 
-func (l *eventList) Post(event core.Event)               { *l = append(*l, event) }
-func (l *eventList) postApplied(e driver.EntriesApplied) { l.Post(&e) }
+func (l *eventList) Post(event core.Event)              { *l = append(*l, event) }
+func (l *eventList) postApplied(e state.EntriesApplied) { l.Post(&e) }

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/state"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/finding"
 	"github.com/raft/raft/internal/store/backup"
@@ -74,7 +74,7 @@ func (r *Replica) Backup(ctx context.Context, w io.Writer) (proto.Index, error) 
 	job := &backupJob{written: make(chan struct{}, 1), ended: make(chan struct{})}
 	job.state = backup.NewSpool(maxSpoolBytes, func() (backup.File, error) { return r.stagingArea.Load().CreateSpoolFile() })
 	defer job.state.Close() // also if w panics
-	if !r.Inbox.post(driver.BackupRequested{Target: job}) {
+	if !r.Inbox.post(state.BackupRequested{Target: job}) {
 		return 0, r.Inbox.ClosedBecause()
 	}
 	defer r.env.AfterFunc(ctx, func() { job.Abort(ContextError(ctx)) })()

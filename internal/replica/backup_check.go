@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/restoring"
 	"github.com/raft/raft/internal/guard"
 	proto "github.com/raft/raft/internal/proto"
 )
@@ -21,8 +21,8 @@ const NoChecker = "the state machine does not implement raft.BackupChecker: add 
 func (r *Replica) LacksChecker() bool { return r.lacksChecker }
 
 // check asks the state machine about the state of a backup.
-func (m MachineFuncs) check(call *driver.RestoreCall) driver.BackupChecked {
-	ctx, checked := call.Source.Context(), driver.BackupChecked{Call: call}
+func (m MachineFuncs) check(call *restoring.Call) restoring.BackupChecked {
+	ctx, checked := call.Source.Context(), restoring.BackupChecked{Call: call}
 	state, err := call.Source.Open()
 	if err == nil {
 		r := &watchedReader{Reader: contextReader{ctx, state}}
@@ -31,7 +31,7 @@ func (m MachineFuncs) check(call *driver.RestoreCall) driver.BackupChecked {
 		err = cmp.Or(r.err, guard.Error(err))
 	}
 	if err != nil {
-		return driver.BackupChecked{Call: call, Err: fmt.Errorf("the state machine refuses the backup's state: %w", err)}
+		return restoring.BackupChecked{Call: call, Err: fmt.Errorf("the state machine refuses the backup's state: %w", err)}
 	}
 	return checked
 }

@@ -8,7 +8,10 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
-	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/leading"
+	"github.com/raft/raft/internal/driver/part"
+	"github.com/raft/raft/internal/driver/reading"
+	"github.com/raft/raft/internal/driver/state"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 )
@@ -41,7 +44,7 @@ func arrives(ctx context.Context, env CallerEnv, c <-chan struct{}) bool {
 }
 
 // ask makes a request, and waits for its outcome. If ctx ends first, it cancels the request, unless cancel is nil.
-func (r *Replica) ask(ctx context.Context, request func(done driver.Done) (cancel func())) (proto.Index, error) {
+func (r *Replica) ask(ctx context.Context, request func(done part.Done) (cancel func())) (proto.Index, error) {
 	if ctx.Err() != nil {
 		return 0, ContextError(ctx)
 	}
@@ -58,7 +61,7 @@ func (r *Replica) ask(ctx context.Context, request func(done driver.Done) (cance
 
 // await posts an event that ends with done, and returns the function that posts cancelled. If the replica has stopped,
 // done gets the reason at once.
-func (r *Replica) await(event core.Event, done driver.Done, cancelled core.Event) (cancel func()) {
+func (r *Replica) await(event core.Event, done part.Done, cancelled core.Event) (cancel func()) {
 	if !r.Inbox.post(event) {
 		done(0, r.Inbox.ClosedBecause())
 	}
@@ -103,16 +106,16 @@ func (r *Replica) Resolve(ctx context.Context, id proto.EntryID) (committed bool
 	if id.Index == 0 || id.Term == 0 {
 		return false, fmt.Errorf("raft: cannot resolve entry %d of term %d: want an index and a term above 0; the position of this command in the log is not known", id.Index, id.Term)
 	}
-	at, err := r.ask(ctx, func(done driver.Done) func() {
-		wait := &driver.Resolution{EntryID: id, Done: done}
-		return r.await(driver.ResolveRequested{Resolution: wait}, done, driver.ResolveCancelled{Resolution: wait})
+	at, err := r.ask(ctx, func(done part.Done) func() {
+		wait := &reading.Resolution{EntryID: id, Done: done}
+		return r.await(wait, done, reading.ResolveCancelled{Resolution: wait})
 	})
 	return at > 0, err
 }
 
 // TakeSnapshot takes a snapshot, and returns its last index.
 func (r *Replica) TakeSnapshot(ctx context.Context) (proto.Index, error) {
-	return r.ask(ctx, func(done driver.Done) func() { return r.await(driver.SnapshotRequested{Done: done}, done, nil) })
+	return r.ask(ctx, func(done part.Done) func() { return r.await(state.SnapshotRequested{Done: done}, done, nil) })
 }
 
 // HandOver transfers leadership before the replica stops, if it leads and another voter can take over. After an error
@@ -122,7 +125,7 @@ func (r *Replica) HandOver(ctx context.Context) error {
 		return proto.ErrTransferFailed
 	}
 	o := newOutcome[proto.Index]()
-	r.await(driver.LeaveRequested{Done: o.set}, o.set, nil)
+	r.await(leading.TransferRequested{Leaves: true, Done: o.set}, o.set, nil)
 	if r.env.Wait(2*r.settings.Core.ElectionTimeout+time.Second, o.ready, ctx.Done(), nil) != o.ready {
 		return proto.ErrTransferFailed
 	}

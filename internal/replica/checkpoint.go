@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/raft/raft/internal/core"
-	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/state"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
 )
@@ -16,9 +16,9 @@ import (
 
 // persist has the state machine make its state durable, which is that of an entry. It returns up to which entry a
 // start then needs neither the log nor a snapshot. Without sessions that takes no checkpoint, unless it must be exact.
-func (a *applier) persist(at proto.EntryID, isExact bool) driver.StateSynced {
+func (a *applier) persist(at proto.EntryID, isExact bool) state.Synced {
 	index, err := a.sync()
-	synced := driver.StateSynced{IsComplete: index >= a.lastCommand, HasCommands: err == nil && index > 0 && a.unsynced == nil, Err: err}
+	synced := state.Synced{IsComplete: index >= a.lastCommand, HasCommands: err == nil && index > 0 && a.unsynced == nil, Err: err}
 	if err != nil || a.unsynced != nil {
 		return synced
 	}
@@ -32,7 +32,7 @@ func (a *applier) persist(at proto.EntryID, isExact bool) driver.StateSynced {
 		return synced
 	}
 	if err := a.writeCheckpoint(*covered); err != nil {
-		return driver.StateSynced{Err: err}
+		return state.Synced{Err: err}
 	}
 	synced.Index, synced.SessionBytes = covered.Index, uint64(len(covered.Sessions))
 	return synced
@@ -40,7 +40,7 @@ func (a *applier) persist(at proto.EntryID, isExact bool) driver.StateSynced {
 
 // persistRestore is persist for a sync that the driver has not asked for. Its checkpoint is that of the restored snapshot. The
 // repeats among the entries since may not be recorded yet, so a start must be able to replay their sessions.
-func (a *applier) persistRestore(u *unsyncedRestore, last proto.EntryID) driver.StateSynced {
+func (a *applier) persistRestore(u *unsyncedRestore, last proto.EntryID) state.Synced {
 	sessionBytes := uint64(len(a.sessions.Encode()))
 	if sessionBytes == 0 {
 		return a.persist(last, false)
@@ -50,9 +50,9 @@ func (a *applier) persistRestore(u *unsyncedRestore, last proto.EntryID) driver.
 		err = a.writeCheckpoint(proto.Checkpoint{EntryID: u.at, Command: min(index, u.at.Index), Sessions: u.sessions})
 	}
 	if err != nil || a.unsynced != nil {
-		return driver.StateSynced{Err: err}
+		return state.Synced{Err: err}
 	}
-	return driver.StateSynced{Index: u.at.Index, SessionBytes: sessionBytes}
+	return state.Synced{Index: u.at.Index, SessionBytes: sessionBytes}
 }
 
 func (a *applier) writeCheckpoint(p proto.Checkpoint) error {
@@ -79,7 +79,7 @@ func (a *applier) coveredCheckpoint(present proto.Checkpoint, index proto.Index)
 
 // resumeCheckpoint adds the checkpoint to what a start has found, if it fits the log and the state machine. Its damage
 // counts only if the start needs it.
-func resumeCheckpoint(c *core.Core, snapshots *store.Snapshots, found *driver.RecoveredState) error {
+func resumeCheckpoint(c *core.Core, snapshots *store.Snapshots, found *state.Recovered) error {
 	p, err := snapshots.Checkpoint()
 	if errors.Is(err, proto.ErrCorrupt) {
 		found.CheckpointDamage = err

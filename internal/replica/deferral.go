@@ -5,12 +5,14 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/pacing"
+	"github.com/raft/raft/internal/driver/state"
 	proto "github.com/raft/raft/internal/proto"
 )
 
 // deferral lets events wait in the inbox for the next turn, instead of causing one.
 type deferral struct {
-	allowed    driver.Deferrable // by the last turn
+	allowed    pacing.Deferrable // by the last turn
 	ack        core.ReadyAck     // likewise
 	isAckTaken bool
 
@@ -18,8 +20,8 @@ type deferral struct {
 }
 
 // allowDeferring says which events need not wake the loop, until the next dequeue.
-func (q *Inbox) allowDeferring(allowed driver.Deferrable) {
-	if allowed == (driver.Deferrable{}) {
+func (q *Inbox) allowDeferring(allowed pacing.Deferrable) {
+	if allowed == (pacing.Deferrable{}) {
 		return
 	}
 	q.mu.Lock()
@@ -77,7 +79,7 @@ func (d *deferral) defers(event core.Event, clock scheduler) bool {
 			d.savedAt = clock.Now()
 			return true
 		}
-	case *driver.EntriesApplied:
+	case *state.EntriesApplied:
 		if d.allowed.Applied && e.Done {
 			d.appliedAt = clock.Now()
 			return true

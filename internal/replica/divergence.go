@@ -2,7 +2,7 @@ package replica
 
 import (
 	"github.com/raft/raft/internal/core"
-	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/compare"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -14,7 +14,7 @@ func (r *Replica) inheritedRecord() proto.Learned {
 	case !r.keepsState():
 		return proto.Learned{}
 	case last == nil:
-		return proto.Learned{Divergence: proto.Divergence{IsUncertain: r.settings.Driver.Checksums != driver.NoChecksums}}
+		return proto.Learned{Divergence: proto.Divergence{IsUncertain: r.settings.Driver.Checksums != compare.NoChecksums}}
 	default:
 		return proto.Learned{Divergence: *last}
 	}

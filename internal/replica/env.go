@@ -6,6 +6,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/peers"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store/vfs"
@@ -163,7 +164,7 @@ func (r *Replica) AppendUnsent(peer proto.NodeID, m *proto.AppendEntries) {
 
 // AddressInUse reports that the replica's host reaches a peer at another address than the replica has chosen.
 func (r *Replica) AddressInUse(peer proto.NodeID, address string) {
-	r.Post(driver.AddressInUse{ID: peer, Address: address})
+	r.Post(peers.AddressInUse{ID: peer, Address: address})
 }
 
 // LeaderEnded reports that the process of a term's leader has ended.

@@ -9,6 +9,7 @@ import (
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
 	"github.com/raft/raft/internal/driver/feed"
+	"github.com/raft/raft/internal/driver/part"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -19,10 +20,10 @@ type Piece = feed.Piece
 // ended, or nil once yield returns false. It blocks, and any goroutine may call it.
 func (r *Replica) ReadFeed(ctx context.Context, from proto.Index, yield func(Piece) bool) error {
 	for {
-		wait := &driver.FeedWait{From: max(1, from)}
-		_, err := r.ask(ctx, func(done driver.Done) func() {
+		wait := &feed.Wait{From: max(1, from)}
+		_, err := r.ask(ctx, func(done part.Done) func() {
 			wait.Done = done
-			return r.await(wait, done, driver.FeedCancelled{Wait: wait})
+			return r.await(wait, done, feed.Cancelled{Wait: wait})
 		})
 		if err != nil || !yield(wait.Piece) {
 			return err
@@ -33,8 +34,8 @@ func (r *Replica) ReadFeed(ctx context.Context, from proto.Index, yield func(Pie
 
 // RetainLog has the log keep its entries from an index on, and waits until that is durable. Any goroutine may call it.
 func (r *Replica) RetainLog(ctx context.Context, from proto.Index) error {
-	_, err := r.ask(ctx, func(done driver.Done) func() {
-		return r.await(driver.RetainRequested{From: from, Done: done}, done, nil)
+	_, err := r.ask(ctx, func(done part.Done) func() {
+		return r.await(feed.RetainRequested{From: from, Done: done}, done, nil)
 	})
 	return err
 }
@@ -52,7 +53,7 @@ func (r *Replica) executeFeedWork(w *driver.Work) {
 	}
 }
 
-func (r *Replica) readPiece(read driver.FeedRead) {
+func (r *Replica) readPiece(read feed.Read) {
 	w := read.Wait
 	entries, err := readLog(r.storage, read.Terms, w.From, read.Last, r.settings.Driver.MaxApplyBytes)
 	if w.Piece.Entries = entries; err != nil {
@@ -63,11 +64,11 @@ func (r *Replica) readPiece(read driver.FeedRead) {
 
 // examine finds the repeats among some entries by replaying the sessions, from a snapshot or from the first entry. Without either, the
 // commands of sessions among them are lost to readers.
-func (r *Replica) examine(job *driver.ExaminationJob) (e driver.Examined) {
+func (r *Replica) examine(job *feed.Examination) (e feed.Examined) {
 	log := &job.Log
 	table, at, err := sessionsAt(r.snapshots, job.First-1, log.First-1, log.Last, log.KeepsSessions)
 	if err != nil && !errors.Is(err, proto.ErrCorrupt) {
-		return driver.Examined{Err: err}
+		return feed.Examined{Err: err}
 	}
 	if table == nil {
 		at = job.First - 1

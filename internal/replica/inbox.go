@@ -8,6 +8,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/state"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -39,7 +40,7 @@ type eventQueue struct {
 	events    []core.Event
 	requests  []core.RequestReceived
 	responses []core.ResponseReceived
-	applied   []driver.EntriesApplied
+	applied   []state.EntriesApplied
 }
 
 // reusable is the memory of what was dequeued. The inbox fills it again after the next dequeue.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/state"
 	"github.com/raft/raft/internal/guard"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
@@ -20,7 +21,7 @@ import (
 const jumpEntries = 4096
 
 // jump takes a node to the end of the gap. After an error or a crash the next start repeats it.
-func (r *Replica) jump(ctx context.Context, storage store.Storage, c *core.Core, d *driver.Driver, found driver.RecoveredState, to proto.SnapshotMetadata) error {
+func (r *Replica) jump(ctx context.Context, storage store.Storage, c *core.Core, d *driver.Driver, found state.Recovered, to proto.SnapshotMetadata) error {
 	if err := c.SaveAll(storage.Save); err != nil {
 		return err
 	}
@@ -44,7 +45,7 @@ func (r *Replica) jump(ctx context.Context, storage store.Storage, c *core.Core,
 		if err := a.restore(snapshot, replaces); err != nil {
 			return err
 		}
-		if failed, hasFailed := events[0].(driver.RestoreFailed); hasFailed {
+		if failed, hasFailed := events[0].(state.RestoreFailed); hasFailed {
 			return fmt.Errorf("the snapshot of entry %d cannot be opened: %w", snapshot.Index, cmp.Or(failed.Err, proto.ErrCompacted))
 		}
 	}
@@ -129,7 +130,7 @@ func withRoom(ctx context.Context, storage store.Storage, c *core.Core, write fu
 
 // keepAs makes the present state durable as that of an entry. A durable state machine needs only a checkpoint, unless its Sync lags or fails.
 func (a *applier) keepAs(m proto.SnapshotMetadata) error {
-	var synced driver.StateSynced
+	var synced state.Synced
 	if a.machine.isDurable() {
 		if synced = a.persist(m.EntryID, true); synced.Index == m.Index {
 			return nil

@@ -10,6 +10,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/reading"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica/meter"
 	"github.com/raft/raft/internal/store"
@@ -121,7 +122,7 @@ func (o *turnMeter) observeDeferred(d *deferral, v *driver.View) {
 func (o *turnMeter) observeEvents(v *driver.View, events []core.Event) {
 	for _, event := range events {
 		switch e := event.(type) {
-		case *driver.ReadWait:
+		case *reading.Wait:
 			o.Reads[min(e.Options.Level, proto.ReadLocal)].Add(uint64(max(1, 1+e.Others)))
 		case *core.ResponseReceived:
 			if e.Err != nil {

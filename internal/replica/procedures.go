@@ -52,6 +52,7 @@ type tasks struct {
 	over    int           // how many of them have ended
 	alarm   time.Duration // none of them is due before
 	events  []core.Event  // that they have for the driver
+	steps   uint64        // that they have taken
 
 	confirmations procedure.Confirmations
 
@@ -265,7 +266,8 @@ func (r *Replica) stepTask(now time.Duration, t *Task, last procedure.ActionResu
 }
 
 func (r *Replica) fillStepContext(m *procedure.StepContext, now time.Duration, t *Task, last procedure.ActionResult) {
-	*m = procedure.StepContext{Settings: &r.settings.Procedures, Now: now, Result: last, Ended: r.endCause(now, t), Confirmations: &r.tasks.confirmations}
+	r.tasks.steps++
+	*m = procedure.StepContext{Settings: &r.settings.Procedures, Now: now, Number: r.tasks.steps, Result: last, Ended: r.endCause(now, t), Confirmations: &r.tasks.confirmations}
 	switch {
 	case r.state == stateServing:
 		m.View, m.MembershipView = r.driver.View(), r.driver.MembershipView(now)

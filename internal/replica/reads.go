@@ -7,7 +7,8 @@ import (
 	"sync/atomic"
 
 	"github.com/raft/raft/internal/core"
-	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/part"
+	"github.com/raft/raft/internal/driver/reading"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -25,7 +26,7 @@ func (r *Replica) Read(ctx context.Context, options proto.ReadOptions) (proto.In
 	if options.Level < proto.ReadLocal && options.MinIndex == 0 && options.MaxStaleness <= 0 { // a group can honour nothing else
 		return r.readTogether(ctx, options.Level)
 	}
-	return r.ask(ctx, func(done driver.Done) func() { return r.ReadAlone(options, done) })
+	return r.ask(ctx, func(done part.Done) func() { return r.ReadAlone(options, done) })
 }
 
 // readUntilDone is Read with ReadOptions.Retry.
@@ -83,8 +84,8 @@ func (r *Replica) ViewState(ctx context.Context, options proto.ReadOptions, read
 }
 
 // ReadAlone begins a read whose options keep it from sharing a group.
-func (r *Replica) ReadAlone(options proto.ReadOptions, done driver.Done) (cancel func()) {
-	wait := &driver.ReadWait{Options: options, Done: done}
+func (r *Replica) ReadAlone(options proto.ReadOptions, done part.Done) (cancel func()) {
+	wait := &reading.Wait{Options: options, Done: done}
 	if err := r.Inbox.enqueueRead(wait); err != nil {
 		done(0, err)
 		return func() {}
@@ -95,7 +96,7 @@ func (r *Replica) ReadAlone(options proto.ReadOptions, done driver.Done) (cancel
 // ReadGroup is a group of readers of one level that wait for the same event. The loop handles it as
 // one read.
 type ReadGroup struct {
-	driver.ReadWait
+	reading.Wait
 	Woken chan struct{} // closed when the read has ended or is slow
 	Ended chan struct{} // set before Woken is closed: nil if the read has ended, otherwise closed when it ends
 	Index proto.Index   // set before the read ends, like Err
@@ -149,7 +150,7 @@ func (g *ReadGroup) markNotified() bool {
 
 // readQueue holds reads that gather for the next round or question.
 type readQueue struct {
-	reads      []*driver.ReadWait
+	reads      []*reading.Wait
 	cancelled  int        // how many of them are cancelled
 	groups     readGroups // those among them that more readers may join
 	willNotify bool       // the loop will end these reads soon, or notify their readers that they are slow
@@ -157,7 +158,7 @@ type readQueue struct {
 
 // enqueueRead leaves a read for the loop, together with those that the next round or question will
 // confirm. If the read may need neither, it goes with the events.
-func (q *Inbox) enqueueRead(w *driver.ReadWait) error {
+func (q *Inbox) enqueueRead(w *reading.Wait) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	switch {
@@ -169,8 +170,8 @@ func (q *Inbox) enqueueRead(w *driver.ReadWait) error {
 			q.scheduler.Wake()
 		}
 		return nil
-	case len(q.reads) >= driver.MaxReads:
-		return driver.ErrTooManyReads
+	case len(q.reads) >= reading.MaxReads:
+		return reading.ErrTooMany
 	default:
 		q.gatherRead(w)
 		return nil
@@ -178,7 +179,7 @@ func (q *Inbox) enqueueRead(w *driver.ReadWait) error {
 }
 
 // gatherRead adds a read to those that gather. Called with mu held.
-func (q *Inbox) gatherRead(w *driver.ReadWait) {
+func (q *Inbox) gatherRead(w *reading.Wait) {
 	if q.reads = append(q.reads, w); len(q.reads) == 1 && !q.gathersReads() {
 		q.scheduler.Wake()
 	}
@@ -198,10 +199,10 @@ func (q *Inbox) JoinRead(level proto.ReadLevel) (g *ReadGroup, willNotify bool, 
 		g = q.newReadGroup(level)
 		g.notified = !q.willNotify
 		q.groups[level] = g
-		q.gatherRead(&g.ReadWait)
+		q.gatherRead(&g.Wait)
 	}
-	if g.members >= driver.MaxReads {
-		return nil, false, driver.ErrTooManyReads
+	if g.members >= reading.MaxReads {
+		return nil, false, reading.ErrTooMany
 	}
 	g.members++
 	g.left.Add(1)
@@ -211,7 +212,7 @@ func (q *Inbox) JoinRead(level proto.ReadLevel) (g *ReadGroup, willNotify bool, 
 // LeaveGroup ends the wait of one reader of a group, wherever the group is.
 func (q *Inbox) LeaveGroup(g *ReadGroup) {
 	if !q.cancelGroupRead(g) {
-		q.post(driver.ReadCancelled{Wait: &g.ReadWait})
+		q.post(reading.Cancelled{Wait: &g.Wait})
 	}
 }
 
@@ -244,14 +245,14 @@ func (q *Inbox) notifyReaders() {
 }
 
 // leaveRead ends the wait for a read, wherever the read is.
-func (q *Inbox) leaveRead(w *driver.ReadWait) {
+func (q *Inbox) leaveRead(w *reading.Wait) {
 	if !q.cancelRead(w) {
-		q.post(driver.ReadCancelled{Wait: w})
+		q.post(reading.Cancelled{Wait: w})
 	}
 }
 
 // cancelRead cancels a read in the queue. It reports false if the loop has the read.
-func (q *Inbox) cancelRead(w *driver.ReadWait) bool {
+func (q *Inbox) cancelRead(w *reading.Wait) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if w.Dequeued {
@@ -259,7 +260,7 @@ func (q *Inbox) cancelRead(w *driver.ReadWait) bool {
 	}
 	w.Cancelled = true
 	if q.cancelled++; 2*q.cancelled > len(q.reads) { // many may be cancelled at the same moment
-		q.reads = slices.DeleteFunc(q.reads, func(w *driver.ReadWait) bool { return w.Cancelled })
+		q.reads = slices.DeleteFunc(q.reads, func(w *reading.Wait) bool { return w.Cancelled })
 		q.cancelled = 0
 	}
 	return true

@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
-	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/reading"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -16,8 +16,8 @@ import (
 // Scenario R3.
 func TestReadsGatherBeforeTheLoop(t *testing.T) {
 	q := newInbox(1<<20, 1000, new(manualEnv))
-	read := func(o proto.ReadOptions) *driver.ReadWait {
-		w := &driver.ReadWait{Options: o}
+	read := func(o proto.ReadOptions) *reading.Wait {
+		w := &reading.Wait{Options: o}
 		require.NoError(t, q.enqueueRead(w))
 		return w
 	}
@@ -35,11 +35,11 @@ func TestReadsGatherBeforeTheLoop(t *testing.T) {
 	require.Equal(t, []core.Event{second}, in.events)
 	require.False(t, in.hasReads)
 
-	var all []*driver.ReadWait
-	for range driver.MaxReads {
+	var all []*reading.Wait
+	for range reading.MaxReads {
 		all = append(all, read(proto.ReadOptions{}))
 	}
-	require.ErrorIs(t, q.enqueueRead(new(driver.ReadWait)), proto.ErrOverloaded)
+	require.ErrorIs(t, q.enqueueRead(new(reading.Wait)), proto.ErrOverloaded)
 	for _, w := range all {
 		require.True(t, q.cancelRead(w))
 	}
@@ -47,7 +47,7 @@ func TestReadsGatherBeforeTheLoop(t *testing.T) {
 	left := read(proto.ReadOptions{})
 	stopped := q.close(proto.ErrStopped)
 	require.Equal(t, []core.Event{left}, stopped.events)
-	require.ErrorIs(t, q.enqueueRead(new(driver.ReadWait)), proto.ErrStopped)
+	require.ErrorIs(t, q.enqueueRead(new(reading.Wait)), proto.ErrStopped)
 }
 
 // Readers of one level form a group, which is one read for the loop. They can skip watching their ctx only if the
@@ -69,7 +69,7 @@ func TestReadersOfAGroup(t *testing.T) {
 	require.True(t, q.cancelGroupRead(first))
 	require.True(t, q.cancelGroupRead(confirmed))
 	in := q.dequeue(reusable{}, 0, true)
-	require.Equal(t, []core.Event{&first.ReadWait}, in.events, "the other group has no readers left")
+	require.Equal(t, []core.Event{&first.Wait}, in.events, "the other group has no readers left")
 	require.Equal(t, 0, first.Others)
 	require.Equal(t, proto.ReadLinearizable, first.Options.Level)
 
@@ -99,7 +99,7 @@ func TestReadersOfAGroup(t *testing.T) {
 	require.Nil(t, third.Ended, "the read ended before it was slow")
 	require.Equal(t, proto.Index(9), third.Index)
 
-	for range driver.MaxReads - 1 {
+	for range reading.MaxReads - 1 {
 		join(proto.ReadLinearizable, true)
 	}
 	_, _, err := q.JoinRead(proto.ReadLinearizable)

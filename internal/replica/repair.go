@@ -11,6 +11,8 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/membership"
+	"github.com/raft/raft/internal/driver/rescue"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
@@ -37,9 +39,7 @@ func (r *Replica) beginMaintenance() {
 		return
 	}
 	if files := r.snapshots.Files.List(); len(files) > 0 && files[0].Err != nil { // the start skipped it
-		r.beginOwn(&procedure.OneAction{Begin: func(m *procedure.StepContext) procedure.Action {
-			return procedure.CheckFiles{MaxAge: m.ElectionTimeout}
-		}})
+		r.checkFiles(r.settings.Core.ElectionTimeout)
 	}
 }
 
@@ -109,9 +109,9 @@ func (r *Replica) ScrubSnapshots(pace vfs.Pace) error { return r.snapshots.Scrub
 func (r *Replica) ReportFinding(err error) {
 	switch {
 	case store.IsDamage(err):
-		r.Post(driver.ScrubDone{Damage: err})
+		r.Post(rescue.ScrubDone{Damage: err})
 	case err == nil || store.IsOfOlderSnapshot(err):
-		r.Post(driver.ScrubDone{})
+		r.Post(rescue.ScrubDone{})
 	}
 }
 
@@ -126,16 +126,14 @@ func (r *Replica) checkOwnCopy(ctx context.Context, maxAge time.Duration) error 
 // readResult returns the event for a read for a follower.
 func readResult(read core.Event, err error) core.Event {
 	if store.IsDamage(err) {
-		return driver.ReadDamaged{Read: read}
+		return rescue.ReadDamaged{Read: read}
 	}
 	return read
 }
 
-// resignDamaged has a leader hand over, because reads for followers have found damage that is to be repaired.
-func (r *Replica) resignDamaged(reads []driver.DamagedRead) {
-	for _, read := range reads {
-		r.beginOwn(&procedure.ResignDamaged{DamagedRead: read})
-	}
+// checkFiles has a scrub find the damage that a read has met, unless one has ended within maxAge.
+func (r *Replica) checkFiles(maxAge time.Duration) {
+	r.beginOwn(&procedure.OneAction{Begin: func(*procedure.StepContext) procedure.Action { return procedure.CheckFiles{MaxAge: maxAge} }})
 }
 
 // beginReplacement begins the way from a damaged disk to a new one.
@@ -157,7 +155,7 @@ func (r *Replica) noteLeaderContact(c procedure.LeaderContact) {
 	others := slices.DeleteFunc(r.leaderContacts, func(was procedure.LeaderContact) bool {
 		return was.Fingerprint == c.Fingerprint && was.Founding == c.Founding
 	})
-	r.leaderContacts = append(others[max(0, len(others)-driver.MaxQueuedChanges):], c)
+	r.leaderContacts = append(others[max(0, len(others)-membership.MaxQueuedChanges):], c)
 }
 
 func (r *Replica) directoryJobKind() JobKind {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/membership"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/session"
@@ -62,7 +63,7 @@ type Replica struct {
 	lease         leaseView
 	values        valueLog
 	isAsleep      atomic.Bool
-	shortfall     atomic.Pointer[driver.Shortfall] // nil: none
+	shortfall     atomic.Pointer[membership.Shortfall] // nil: none
 	knowsLeader   atomic.Bool
 	leader        atomic.Pointer[knownLeader]
 	hasLostDisk   atomic.Bool
@@ -103,9 +104,9 @@ type Settings struct {
 	Epoch            time.Time // when the clock of the env was 0, for Status
 	Budgets          *Budgets  // nil without a host
 
-	// LogCeiling is set with Budgets. It returns [driver.Allowance.LogCeiling].
+	// LogCeiling is set with Budgets. It returns [part.Allowance.LogCeiling].
 	LogCeiling func(all, ownUnwritten int64) int64
-	// PinLog is set with Budgets. It gets [driver.Demand.Pinned] when that changes.
+	// PinLog is set with Budgets. It gets [part.Demand.Pinned] when that changes.
 	PinLog func(bytes int64)
 	// SendNotices is set with Budgets. It does not block.
 	SendNotices func([]proto.RoutedNotice)
@@ -227,10 +228,10 @@ func (r *Replica) Status(now time.Duration) proto.Status {
 	}
 	s.Restoring = r.applier.restoring.Load().status(now)
 	s.AddReason(proto.CauseNotAdmitted, r.blockedReason)
-	r.hasLostDisk.CompareAndSwap(false, r.ticket != nil || r.driver.HasLostDisk(now))
-	var shortfall *driver.Shortfall
+	r.hasLostDisk.CompareAndSwap(false, r.ticket != nil || r.driver.HasLostDisk())
+	var shortfall *membership.Shortfall
 	if found := r.driver.Shortfall(now); found.Vacant+found.NewVoter+found.Awaited != "" || found.Missing != nil {
-		shortfall = new(driver.Shortfall)
+		shortfall = new(membership.Shortfall)
 		*shortfall = found
 	}
 	r.shortfall.Store(shortfall)
@@ -238,11 +239,11 @@ func (r *Replica) Status(now time.Duration) proto.Status {
 }
 
 // Shortfall returns what the last call of Status has found. Any goroutine may call it.
-func (r *Replica) Shortfall() driver.Shortfall {
+func (r *Replica) Shortfall() membership.Shortfall {
 	if s := r.shortfall.Load(); s != nil {
 		return *s
 	}
-	return driver.Shortfall{}
+	return membership.Shortfall{}
 }
 
 // HasLostDisk reports whether a call of Status has found that the cluster counted on an earlier incarnation.

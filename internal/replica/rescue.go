@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/state"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
 )
@@ -38,7 +38,7 @@ func (r *Replica) saveState() error {
 	if err := r.applier.capture(task); err != nil {
 		return err
 	}
-	captured := events[0].(driver.StateCaptured)
+	captured := events[0].(state.Captured)
 	if captured.Err != nil {
 		return captured.Err
 	}

@@ -8,6 +8,9 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/part"
+	"github.com/raft/raft/internal/driver/restoring"
+	"github.com/raft/raft/internal/driver/state"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
 )
@@ -41,17 +44,17 @@ func (r *Replica) checkRestore(ctx context.Context) error {
 	if r.lacksChecker && ctx.Err() == nil {
 		return fmt.Errorf("%w: %s", proto.ErrUnsupported, NoChecker)
 	}
-	_, err := r.ask(ctx, func(done driver.Done) func() {
-		call := &driver.RestoreCall{Done: done}
-		return r.await(call, done, driver.RestoreCancelled{Call: call, Cause: context.Canceled})
+	_, err := r.ask(ctx, func(done part.Done) func() {
+		call := &restoring.Call{Done: done}
+		return r.await(call, done, restoring.Cancelled{Call: call, Cause: context.Canceled})
 	})
 	return err
 }
 
 // stage copies the state of a backup beside the snapshots. Meanwhile a leader does not hand over for a mere preference.
 func (r *Replica) stage(ctx context.Context, backup io.Reader, unpack Unpacker) (*store.StagedState, proto.BackupMetadata, error) {
-	r.Post(driver.StagingChanged{By: 1})
-	defer r.Post(driver.StagingChanged{By: -1})
+	r.Post(restoring.StagingChanged{By: 1})
+	defer r.Post(restoring.StagingChanged{By: -1})
 	return unpack(backup, func(state io.Reader) (*store.StagedState, error) {
 		return r.stagingArea.Load().Stage(stagedReader{&r.Inbox, contextReader{ctx, state}})
 	})
@@ -87,13 +90,13 @@ func (r stagedReader) Read(p []byte) (int, error) {
 func (r *Replica) restoreStaged(ctx context.Context, state *store.StagedState, last proto.Index) (proto.Index, error) {
 	wanted, end := context.WithCancel(context.Background())
 	o := newOutcome[proto.Index]()
-	call := &driver.RestoreCall{Source: wantedState{state, wanted}, Last: last, Size: state.Size, Done: func(index proto.Index, err error) {
+	call := &restoring.Call{Source: wantedState{state, wanted}, Last: last, Size: state.Size, Done: func(index proto.Index, err error) {
 		end()
 		o.set(index, err)
 	}}
 	r.await(call, call.Done, nil)
 	if !arrives(ctx, r.env, o.ready) {
-		r.Post(driver.RestoreCancelled{Call: call, Cause: ContextError(ctx)})
+		r.Post(restoring.Cancelled{Call: call, Cause: ContextError(ctx)})
 	}
 	return o.get(r.env) // only the turns know whether the restore may still happen
 }
@@ -111,7 +114,7 @@ func (r *Replica) executeRestoreWork(w *driver.Work) {
 	if call := w.Piece; call != nil {
 		r.env.Run(Job{JobRead, func() core.Event {
 			data, isLast, err := call.Source.NextPiece(r.settings.Core.ChunkBytes)
-			return driver.PieceRead{Call: call, Data: data, IsLast: isLast, Err: err}
+			return restoring.PieceRead{Call: call, Data: data, IsLast: isLast, Err: err}
 		}})
 	}
 	if job := w.Rebuild; job != nil {
@@ -121,7 +124,7 @@ func (r *Replica) executeRestoreWork(w *driver.Work) {
 
 // piecesView is the state in the pieces of a log.
 type piecesView struct {
-	driver.RebuildJob
+	state.RebuildJob
 	storage   store.Storage
 	readBytes int
 	replica   reporter

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/state"
 	"github.com/raft/raft/internal/guard"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/session"
@@ -105,7 +106,7 @@ func replyOf(r ApplyResult, known proto.ApplyErrors) session.Reply {
 // has applied. It takes the table of the checkpoint or of a snapshot, and brings it up to date from the log, without the
 // replies, which cannot be produced again. If all snapshots with sessions are ahead of the state
 // machine, it must restore the newest one.
-func recoverSessions(storage store.Storage, d *driver.Driver, found driver.RecoveredState) (*session.Table, error) {
+func recoverSessions(storage store.Storage, d *driver.Driver, found state.Recovered) (*session.Table, error) {
 	v, snapshots := d.View(), store.SnapshotsOf(storage)
 	id := v.Header.From
 	table, err := session.Decode(found.Checkpoint.Sessions)
@@ -180,7 +181,7 @@ func checkSessionsUnneeded(storage store.Storage, v *driver.View, lack error) er
 }
 
 // lackOfSessions returns why no table of sessions fits the state machine.
-func lackOfSessions(snapshots *store.Snapshots, found driver.RecoveredState) error {
+func lackOfSessions(snapshots *store.Snapshots, found state.Recovered) error {
 	if found.CheckpointDamage != nil {
 		return found.CheckpointDamage
 	}

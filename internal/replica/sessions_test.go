@@ -11,6 +11,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/state"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/session"
 	"github.com/raft/raft/internal/store"
@@ -319,16 +320,16 @@ func TestSessionsOfAStateMachineThatIsAhead(t *testing.T) {
 	require.NoError(t, store.SnapshotsOf(storage).Open([16]byte{}))
 	var read store.Storage = storage
 	recovered := func(applied, snapshot proto.Index) (*session.Table, *driver.Driver, error) {
-		state, err := storage.Load()
+		stored, err := storage.Load()
 		require.NoError(t, err)
-		c, err := core.New(core.Settings{ID: "a", Join: true, DurableMachine: true, ElectionTimeout: 1}, state, 0, 0)
+		c, err := core.New(core.Settings{ID: "a", Join: true, DurableMachine: true, ElectionTimeout: 1}, stored, 0, 0)
 		require.NoError(t, err)
 		if snapshot > 0 {
 			require.NoError(t, c.Install(0, proto.SnapshotMetadata{Index: snapshot, Term: 1}))
 		}
 		d := driver.New(c, driver.Settings{})
-		d.Resume(driver.RecoveredState{Applied: applied})
-		table, err := recoverSessions(read, d, driver.RecoveredState{})
+		d.Resume(state.Recovered{Applied: applied})
+		table, err := recoverSessions(read, d, state.Recovered{})
 		return table, d, err
 	}
 	take := func(index proto.Index) {

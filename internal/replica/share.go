@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/part"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica/budget"
 )
@@ -17,9 +18,9 @@ type Budgets struct {
 	Received  budget.Pool // a leader's entries, until they are on this disk
 	Caches    budget.Pool // the ends of the logs
 
-	space     atomic.Int64 // the sum of [driver.Demand.Space]
-	unwritten atomic.Int64 // the sum of [driver.Demand.Unwritten]
-	Lacking   atomic.Int64 // replicas with [driver.Demand.LacksSpace]
+	space     atomic.Int64 // the sum of [part.Demand.Space]
+	unwritten atomic.Int64 // the sum of [part.Demand.Unwritten]
+	Lacking   atomic.Int64 // replicas with [part.Demand.LacksSpace]
 	LogBytes  atomic.Int64 // what the logs keep, after the last write
 
 	Writes, Sends, Receives budget.Slots // of snapshots
@@ -80,7 +81,7 @@ type share struct {
 	ownLacking, ownFeeding int64
 	pinned                 int64
 	pinLog                 func(int64)
-	writesLater            bool          // see [driver.Demand]
+	writesLater            bool          // see [part.Demand]
 	lastChunk              time.Duration // when it arrived
 
 	// When the snapshot that has the slot began or last grew, and how much all snapshots had written then.
@@ -103,14 +104,14 @@ func newShare(b *Budgets, wake func(), pinLog func(int64)) *share {
 }
 
 // allowance returns what the next step may use.
-func (r *Replica) allowance() driver.Allowance {
+func (r *Replica) allowance() part.Allowance {
 	s := r.share
 	if s.writesLater { // this step may be the only one between two long tasks
 		s.write.Try(false)
 	}
 	logBytes := s.unwritten.Load() + s.LogBytes.Load() // in this order, so that no write slips between them
 	feeding := max(1, s.feeding.Load())
-	return driver.Allowance{
+	return part.Allowance{
 		CacheBytes:    s.cache.Limit(),
 		InflightBytes: int(max(1, s.Received.Size/4/feeding)), // well within what a host like this one takes
 		SnapshotRate:  max(1, s.snapshotRate/int(feeding)),
@@ -126,7 +127,7 @@ func (r *Replica) allowance() driver.Allowance {
 }
 
 // hold borrows what a replica demands, and returns the rest.
-func (s *share) hold(demand driver.Demand) {
+func (s *share) hold(demand part.Demand) {
 	s.cache.Set(demand.CachedBytes)
 	setPart(&s.space, &s.ownSpace, demand.Space)
 	setPart(&s.unwritten, &s.ownUnwritten, demand.Unwritten)
@@ -204,7 +205,7 @@ func (s *share) excusePause(pause time.Duration) {
 // returnShare returns all that the work on a disk has borrowed.
 func (r *Replica) returnShare() {
 	if s := r.share; s != nil {
-		s.hold(driver.Demand{})
+		s.hold(part.Demand{})
 		s.writeMovedAt = 0
 		s.receive.Want(false)
 		r.Inbox.holdBeyondQueues(0, 0)

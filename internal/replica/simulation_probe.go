@@ -7,6 +7,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/state"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/session"
@@ -71,7 +72,7 @@ func (w watchedReporter) Post(event core.Event) {
 	w.replica.Post(event)
 }
 
-func (w watchedReporter) postApplied(e driver.EntriesApplied) {
+func (w watchedReporter) postApplied(e state.EntriesApplied) {
 	w.see(&e)
 	w.replica.postApplied(e)
 }

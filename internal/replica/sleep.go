@@ -5,6 +5,10 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/part"
+	"github.com/raft/raft/internal/driver/peers"
+	"github.com/raft/raft/internal/driver/sleep"
+	"github.com/raft/raft/internal/driver/space"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/finding"
 )
@@ -12,7 +16,7 @@ import (
 // What a host tells a replica that may be asleep. Any goroutine may call these methods.
 
 // HostState lets a host use that type without importing package core.
-type HostState = driver.HostState
+type HostState = part.Host
 
 // Wake has the replica turn, and so see the present [HostState].
 func (r *Replica) Wake() { r.env.Wake() }
@@ -29,11 +33,11 @@ func (r *Replica) CanWait() bool { return r.isAsleep.Load() && !r.Inbox.hasUrgen
 func (r *Replica) SleepingTurns() uint64 { return r.sleepingTurns.Load() }
 
 // ReceiveNotice passes the notice of a peer to the driver.
-func (r *Replica) ReceiveNotice(n proto.RoutedNotice) { r.Post(driver.NoticeReceived(n)) }
+func (r *Replica) ReceiveNotice(n proto.RoutedNotice) { r.Post(sleep.NoticeReceived(n)) }
 
 // PeerReturned calls done once the group has dealt with the return of a host, or cannot.
 func (r *Replica) PeerReturned(peer proto.NodeID, at time.Duration, done func()) {
-	r.Post(driver.PeerReturned{Peer: peer, At: at, Done: func(proto.Index, error) { done() }})
+	r.Post(sleep.PeerReturned{Peer: peer, At: at, Done: func(proto.Index, error) { done() }})
 }
 
 // GroupSeen tells a new replica that a peer has a replica of its group.
@@ -41,14 +45,14 @@ func (r *Replica) GroupSeen(peer proto.NodeID) { r.Post(core.ClusterSeen{Peer: p
 
 // ReportOtherClusters tells the replica which hosts serve another cluster under the number of its group.
 func (r *Replica) ReportOtherClusters(hosts []proto.NodeID) {
-	r.Post(driver.OtherClustersFound{Hosts: hosts})
+	r.Post(peers.OtherClustersFound{Hosts: hosts})
 }
 
 // ReportHost tells the replica which findings about its host hold for it.
 func (r *Replica) ReportHost(found finding.Set) { r.Post(driver.HostFound{Set: found}) }
 
 // SpaceChanged has the replica measure its disk space.
-func (r *Replica) SpaceChanged() { r.Post(driver.SpaceChanged{}) }
+func (r *Replica) SpaceChanged() { r.Post(space.Changed{}) }
 
 // publishSleep hands the notices of a step to the host. Only a turn calls it.
 func (r *Replica) publishSleep(w *driver.Work, isAsleep bool) {

@@ -8,7 +8,7 @@ import (
 	"runtime/debug"
 
 	"github.com/raft/raft/internal/core"
-	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/state"
 	"github.com/raft/raft/internal/guard"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/session"
@@ -32,7 +32,7 @@ func (a *applier) restore(id proto.EntryID, replaces proto.Index) (err error) {
 	}()
 	reader, err := store.SnapshotsOf(a.storage).OpenSnapshot(id)
 	if store.IsSuperseded(err) { // a newer one has replaced it
-		a.replica.Post(driver.RestoreFailed{})
+		a.replica.Post(state.RestoreFailed{})
 		return nil
 	}
 	if err == nil {
@@ -40,7 +40,7 @@ func (a *applier) restore(id proto.EntryID, replaces proto.Index) (err error) {
 	}
 	switch {
 	case err == nil:
-		restored := driver.SnapshotRestored{ID: id, Size: uint64(reader.Info().Size)}
+		restored := state.Restored{ID: id, Size: uint64(reader.Info().Size)}
 		if a.machine.isDurable() && id.Index > a.alreadyApplied {
 			a.unsynced, a.lastCommand, a.checkpoint = &unsyncedRestore{replaces: replaces, at: id, sessions: a.sessions.Encode()}, 0, nil
 			restored.Synced = a.persist(id, true)
@@ -48,7 +48,7 @@ func (a *applier) restore(id proto.EntryID, replaces proto.Index) (err error) {
 		a.reached, a.midChange = id.Index, false
 		a.replica.Post(restored)
 	case store.IsOpenFailure(err) && !a.midChange:
-		a.replica.Post(driver.RestoreFailed{Err: err})
+		a.replica.Post(state.RestoreFailed{Err: err})
 	case !a.stopped.Load():
 		return fmt.Errorf("state machine could not restore the snapshot of entry %d: %w", id.Index, store.DiskError(err))
 	}
@@ -108,14 +108,14 @@ func (a *applier) syncFirstCommands(applied proto.Entries) {
 	for entry := range applied.All() {
 		last = proto.EntryID{Index: entry.Index, Term: entry.Term}
 	}
-	var synced driver.StateSynced // the next sync reports a lasting error
+	var synced state.Synced // the next sync reports a lasting error
 	a.awaitsFirstSync = false
 	if u == nil {
 		synced.HasCommands = a.persist(last, false).HasCommands // no compaction may rest on it, see [applier.persistRestore]
 	} else {
 		u.hasCommands, synced = true, a.persistRestore(u, last)
 	}
-	a.replica.Post(driver.RestoreSynced{StateSynced: synced})
+	a.replica.Post(state.RestoreSynced{Synced: synced})
 }
 
 // sync has the state machine make its state durable, and removes the record of a restore which that covers.
@@ -133,7 +133,7 @@ func (a *applier) sync() (proto.Index, error) {
 
 // checkEmptyState keeps the log from a state machine that has gone back to index 0. Nothing shows that it is empty: it may hold a
 // part of a snapshot, from a time that the directory does not know. So it restores a snapshot first, and without one the start fails.
-func checkEmptyState(c *core.Core, found *driver.RecoveredState) error {
+func checkEmptyState(c *core.Core, found *state.Recovered) error {
 	switch v := c.View(); {
 	case !c.Settings().DurableMachine || !c.Learned().HasSyncedCommands || found.IsPartial || found.LastCommand > 0 || v.First > 1:
 		return nil

@@ -7,6 +7,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/state"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/store/snapshot"
@@ -35,7 +36,7 @@ func (r *Replica) executeSnapshotWork(w *driver.Work) {
 		r.readChunks(read)
 	}
 	if stream, bytes := r.stream, w.SpoolBytes; bytes > 0 {
-		r.env.Run(Job{JobRead, func() core.Event { return driver.StreamSpooled{MayGoOn: stream.Spool(bytes)} }})
+		r.env.Run(Job{JobRead, func() core.Event { return state.StreamSpooled{MayGoOn: stream.Spool(bytes)} }})
 	}
 	if w.ClosesStream {
 		r.closeStream()
@@ -77,7 +78,7 @@ func (r *Replica) closeStream() {
 	}
 	r.stream = nil
 	r.env.Run(Job{JobCloseView, func() core.Event {
-		defer r.Post(driver.StreamClosed{}) // even if the view exits the goroutine
+		defer r.Post(state.StreamClosed{}) // even if the view exits the goroutine
 		r.warnOfView(stream.Close())
 		return nil
 	}})
@@ -91,10 +92,10 @@ func (r *Replica) writeView(captured proto.SnapshotJob) {
 		defer func() {
 			cancel(nil)
 			if written == nil {
-				r.Post(driver.SnapshotWritten{ID: captured.Metadata.EntryID, Err: store.ErrViewExited})
+				r.Post(state.Written{ID: captured.Metadata.EntryID, Err: store.ErrViewExited})
 			}
 		}()
-		return driver.SnapshotWritten(r.snapshots.Write(ctx, captured))
+		return state.Written(r.snapshots.Write(ctx, captured))
 	}})
 }
 
@@ -115,12 +116,12 @@ func (r *Replica) warnOfView(err error) {
 	}
 }
 
-func (r *Replica) removeUseless(files driver.UselessFiles) {
+func (r *Replica) removeUseless(files state.UselessFiles) {
 	r.env.Run(Job{jobCloseFile, func() core.Event {
 		if err := r.snapshots.RemoveUseless(r.jobs, files.SnapshotsBefore, files.CheckpointBefore); err != nil {
 			r.env.Warn("could not remove a useless snapshot", err)
 		}
-		return driver.FilesRemoved{}
+		return state.FilesRemoved{}
 	}})
 }
 

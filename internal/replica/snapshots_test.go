@@ -10,6 +10,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/state"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -67,7 +68,7 @@ func TestOnlyItsOwnDelayCostsASnapshotTheSlot(t *testing.T) {
 			r.share.Host.Store(new(HostState))
 		},
 		"it had not begun": func(t *testing.T, r *Replica, until time.Duration) {
-			require.NoError(t, r.executeNow(driver.Work{Apply: &driver.ApplyTask{Capture: new(driver.CaptureTask)}}))
+			require.NoError(t, r.executeNow(driver.Work{Apply: &driver.ApplyTask{Capture: new(state.CaptureTask)}}))
 			require.False(t, r.isWriteStuck(until))
 		},
 	} {

@@ -3,6 +3,7 @@ package replica
 import (
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/space"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
 )
@@ -19,7 +20,7 @@ func (r *Replica) limitSpace(d *driver.Driver, disk proto.DiskSpace) {
 }
 
 // executeSpaceWork hands out the work on disk space.
-func (r *Replica) executeSpaceWork(w driver.SpaceWork) {
+func (r *Replica) executeSpaceWork(w space.Jobs) {
 	if w.Measure {
 		r.env.Run(Job{JobSpace, func() core.Event {
 			if w.ShrinkLog {
@@ -28,12 +29,12 @@ func (r *Replica) executeSpaceWork(w driver.SpaceWork) {
 			if w.Probe > 0 {
 				r.snapshots.ExpectGrowth(w.Probe)
 			}
-			return driver.SpaceMeasured(store.MeasureSpace(r.storage, w.ReleaseRecycled))
+			return space.Measured(store.MeasureSpace(r.storage, w.ReleaseRecycled))
 		}})
 	}
 	if w.DropOlderThan.Index > 0 {
 		r.env.Run(Job{JobSpace, func() core.Event {
-			return driver.OlderDropped{Than: w.DropOlderThan, Err: r.snapshots.Files.DropOlder(r.jobs, store.FileID(w.DropOlderThan))}
+			return space.OlderDropped{Than: w.DropOlderThan, Err: r.snapshots.Files.DropOlder(r.jobs, store.FileID(w.DropOlderThan))}
 		}})
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/state"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/session"
 	"github.com/raft/raft/internal/store"
@@ -180,7 +181,7 @@ func (r *Replica) saveFirstState(storage store.Storage, returning *proto.Ticket)
 }
 
 // resumeState finds the sessions that belong to the state machine, unless both have outlived a damaged disk.
-func (r *Replica) resumeState(storage store.Storage, d *driver.Driver, found driver.RecoveredState) (err error) {
+func (r *Replica) resumeState(storage store.Storage, d *driver.Driver, found state.Recovered) (err error) {
 	switch {
 	case d.HasPartialState():
 		r.sessions = session.New()
@@ -196,7 +197,7 @@ func (r *Replica) resumeState(storage store.Storage, d *driver.Driver, found dri
 
 // StartDriver returns the driver of a node that starts, and what it has found. The state machine begins with the newest
 // snapshot, or with what it has kept itself.
-func StartDriver(ctx context.Context, c *core.Core, snapshots *store.Snapshots, machine MachineFuncs, settings driver.Settings) (*driver.Driver, driver.RecoveredState, error) {
+func StartDriver(ctx context.Context, c *core.Core, snapshots *store.Snapshots, machine MachineFuncs, settings driver.Settings) (*driver.Driver, state.Recovered, error) {
 	found, err := recoverState(ctx, c, snapshots, machine, settings)
 	if err != nil {
 		return nil, found, err
@@ -206,7 +207,7 @@ func StartDriver(ctx context.Context, c *core.Core, snapshots *store.Snapshots, 
 	return d, found, nil
 }
 
-func recoverState(ctx context.Context, c *core.Core, snapshots *store.Snapshots, machine MachineFuncs, settings driver.Settings) (found driver.RecoveredState, err error) {
+func recoverState(ctx context.Context, c *core.Core, snapshots *store.Snapshots, machine MachineFuncs, settings driver.Settings) (found state.Recovered, err error) {
 	id := c.ID()
 	if snapshots == nil {
 		return found, fmt.Errorf("%w of node %q: its Storage returns no SnapshotStore", proto.ErrConfig, id)
@@ -251,7 +252,7 @@ func recoverState(ctx context.Context, c *core.Core, snapshots *store.Snapshots,
 	found.Partial = snapshots.Interrupted()
 	for _, file := range snapshots.Files.List() {
 		if file.Err != nil {
-			found.Damaged = append(found.Damaged, driver.DamagedSnapshot{Index: proto.Index(file.Index), Err: file.Err})
+			found.Damaged = append(found.Damaged, state.DamagedSnapshot{Index: proto.Index(file.Index), Err: file.Err})
 		}
 	}
 	return found, nil
@@ -280,7 +281,7 @@ func aheadOfLog(id proto.NodeID, snapshots *store.Snapshots, applied, last proto
 // beginAtSnapshot passes the newest undamaged snapshot to the core, and returns its size. Without a
 // snapshot the node cannot start if entries are compacted that the state machine has not made
 // durable.
-func beginAtSnapshot(ctx context.Context, c *core.Core, snapshots *store.Snapshots, found driver.RecoveredState, keepsState bool) (uint64, error) {
+func beginAtSnapshot(ctx context.Context, c *core.Core, snapshots *store.Snapshots, found state.Recovered, keepsState bool) (uint64, error) {
 	v := c.View()
 	id, first, applied := v.Header.From, v.First, found.Applied
 	newest, size, err := snapshots.Newest(ctx, first-1)

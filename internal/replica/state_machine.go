@@ -4,7 +4,7 @@ import (
 	"context"
 	"io"
 
-	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/compare"
 	"github.com/raft/raft/internal/guard"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
@@ -104,13 +104,13 @@ func NewMachineFuncs(apply func([]byte) ([]byte, error), snapshot func() ([]byte
 }
 
 // ChecksumSource returns where the checksums of the state come from.
-func (m MachineFuncs) ChecksumSource() driver.ChecksumSource {
+func (m MachineFuncs) ChecksumSource() compare.Source {
 	switch {
 	case m.Checksum != nil:
-		return driver.MachineChecksum
+		return compare.MachineChecksum
 	case m.HasViews:
-		return driver.UnknownChecksum
+		return compare.UnknownChecksum
 	default:
-		return driver.NoChecksums
+		return compare.NoChecksums
 	}
 }

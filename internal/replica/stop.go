@@ -7,6 +7,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/state"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
@@ -206,7 +207,7 @@ func (r *Replica) refuseEvent(event core.Event, err error) {
 		for _, w := range e.Waiting {
 			driver.FailAll([]driver.FailedRun{{WaitingRun: w, Err: driver.ErrReplacedBySnapshot}}, r.refuseCaller)
 		}
-	case driver.StateCaptured:
+	case state.Captured:
 		if e.Err == nil {
 			r.closeView(&e.Job)
 		}

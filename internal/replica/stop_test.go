@@ -10,6 +10,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/reading"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
 )
@@ -87,9 +88,9 @@ func TestReadBecomesSlowAsTheNodeFails(t *testing.T) {
 	r.Receive(heartbeatOf(r), ignoreAnswer)
 	mustTurn(t, r)
 	g := new(Inbox).newReadGroup(proto.ReadLinearizable)
-	r.Post(&g.ReadWait)
+	r.Post(&g.Wait)
 	mustTurn(t, r)
-	w := r.driver.Advance(e.clock+driver.ReadDelay, []core.Event{driver.NodeFailed{Err: proto.ErrCorrupt}}, nil)
+	w := r.driver.Advance(e.clock+reading.Delay, []core.Event{driver.NodeFailed{Err: proto.ErrCorrupt}}, nil)
 	require.Len(t, w.SlowReadNotifiers, 1)
 	require.ErrorIs(t, r.executeNow(w), proto.ErrCorrupt)
 	r.Stop(proto.ErrCorrupt)

@@ -10,6 +10,8 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/space"
+	"github.com/raft/raft/internal/driver/state"
 	"github.com/raft/raft/internal/guard"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
@@ -152,7 +154,9 @@ func (r *Replica) execute(w *driver.Work, v *driver.View) error {
 	if r.settings.Core.Repairs {
 		r.renewClusterRecord(v)
 	}
-	r.resignDamaged(w.DamagedReads)
+	if w.ChecksFiles {
+		r.checkFiles(r.settings.Core.ElectionTimeout / 2)
+	}
 	if v.Damage != nil {
 		r.requestRepair()
 	}
@@ -204,7 +208,7 @@ func (r *Replica) Saved(err error) {
 		return
 	}
 	if unsaved := (*store.UnsavedError)(nil); errors.As(err, &unsaved) {
-		r.Post(driver.SaveRefused{Batch: unsaved.Batch})
+		r.Post(space.SaveRefused{Batch: unsaved.Batch})
 		return
 	}
 	r.Post(driver.NodeFailed{Err: saveError(r.ID(), err)})
@@ -252,7 +256,7 @@ func (r *Replica) Apply(task driver.ApplyTask) {
 	}
 }
 
-func (r *Replica) postApplied(e driver.EntriesApplied) { postCopy(&r.Inbox, &r.Inbox.applied, e) }
+func (r *Replica) postApplied(e state.EntriesApplied) { postCopy(&r.Inbox, &r.Inbox.applied, e) }
 
 // answerRest ends the remaining waits after a callback has not returned. Their entries are
 // applied.

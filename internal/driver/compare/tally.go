@@ -1,4 +1,3 @@
-// Package compare evaluates the checksums of the members' states. Each member does that by itself.
 package compare
 
 import (
@@ -10,8 +9,8 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// Tally is what a node knows about the checksums of the members. The zero value knows none.
-type Tally struct {
+// tally is what a node knows about the checksums of the members. The zero value knows none.
+type tally struct {
 	sums      map[proto.NodeID]proto.StateChecksum // the latest of each member, and of this node
 	waitUntil time.Duration                        // for the checksums of others; 0 once that is over
 	result    proto.Comparison
@@ -22,23 +21,15 @@ type Tally struct {
 	members proto.Configuration
 }
 
-// Self is this node, with the record on its disk.
-type Self struct {
-	ID        proto.NodeID
-	DiffersAt proto.Index // 0 unless its state is known to differ
-	SplitAt   proto.Index // 0 unless the states have differed, and no majority has agreed since
+// self is this node, with the record on its disk.
+type self struct {
+	id        proto.NodeID
+	differsAt proto.Index // 0 unless its state is known to differ
+	splitAt   proto.Index // 0 unless the states have differed, and no majority has agreed since
 }
 
-// Begin starts the wait for the other checksums of a mark that this node has reached.
-func (t *Tally) Begin(members proto.Configuration, waitUntil time.Duration) {
-	t.members, t.waitUntil = members, waitUntil
-}
-
-// Deadline returns when that wait ends, or 0.
-func (t *Tally) Deadline() time.Duration { return t.waitUntil }
-
-// EndWait reports once that the wait is over. Evaluate must follow.
-func (t *Tally) EndWait(now time.Duration) bool {
+// endWait reports once that the wait is over.
+func (t *tally) endWait(now time.Duration) bool {
 	isOver := t.waitUntil > 0 && now >= t.waitUntil
 	if isOver {
 		t.waitUntil = 0
@@ -46,9 +37,9 @@ func (t *Tally) EndWait(now time.Duration) bool {
 	return isOver
 }
 
-// Record keeps the latest checksum of each present member. It reports whether the checksum is news about the last mark
-// of self. Evaluate must follow then.
-func (t *Tally) Record(id proto.NodeID, s proto.StateChecksum, self proto.NodeID, present proto.Configuration) bool {
+// record keeps the latest checksum of each present member. It reports whether the checksum is news about the last mark
+// of self.
+func (t *tally) record(id proto.NodeID, s proto.StateChecksum, self proto.NodeID, present proto.Configuration) bool {
 	if s.Index <= t.sums[id].Index {
 		return false
 	}
@@ -63,29 +54,26 @@ func (t *Tally) Record(id proto.NodeID, s proto.StateChecksum, self proto.NodeID
 	return s.Index == t.sums[self].Index
 }
 
-// Sum returns the latest checksum of a member, or the zero value.
-func (t *Tally) Sum(id proto.NodeID) proto.StateChecksum { return t.sums[id] }
-
-// Verdict is what an evaluation has found. The zero value says nothing.
-type Verdict struct {
+// verdict is what an evaluation has found. The zero value says nothing.
+type verdict struct {
 	proto.Comparison
-	IsNews      bool // something is wrong that was not before
-	IsOutvoted  bool // this node differs from the majority at the mark
-	IsConfirmed bool // it agrees with a majority of all voters
+	isNews      bool // something is wrong that was not before
+	isOutvoted  bool // this node differs from the majority at the mark
+	isConfirmed bool // it agrees with a majority of all voters
 }
 
-// Evaluate finds a result once a member is seen to differ, all have answered, or the wait is over.
-func (t *Tally) Evaluate(self Self) Verdict {
-	before := t.Result(self)
-	o := compareSums(t.members, t.sums, t.sums[self.ID], before.Differing)
+// evaluate finds a result once a member is seen to differ, all have answered, or the wait is over.
+func (t *tally) evaluate(own self) verdict {
+	before := t.resultFor(own)
+	o := compareSums(t.members, t.sums, t.sums[own.id], before.Differing)
 	isNew := func(id proto.NodeID) bool { return !slices.Contains(before.Differing, id) }
 	if o.Index == 0 || !slices.ContainsFunc(o.outvoted, isNew) && !o.isComplete && t.waitUntil > 0 {
-		return Verdict{}
+		return verdict{}
 	}
 	finding := Describe(o.Comparison)
-	v := Verdict{
-		Comparison: o.Comparison, IsNews: finding != "" && finding != Describe(t.result),
-		IsOutvoted: slices.Contains(o.outvoted, self.ID), IsConfirmed: slices.Contains(o.confirmed, self.ID),
+	v := verdict{
+		Comparison: o.Comparison, isNews: finding != "" && finding != Describe(t.result),
+		isOutvoted: slices.Contains(o.outvoted, own.id), isConfirmed: slices.Contains(o.confirmed, own.id),
 	}
 	foundAt := map[proto.NodeID]proto.Index{}
 	for _, id := range o.Differing {
@@ -98,28 +86,25 @@ func (t *Tally) Evaluate(self Self) Verdict {
 	return v
 }
 
-// Result returns the last result, with this node among the differing exactly if its record says so. It may have restarted
+// resultFor returns the last result, with this node among the differing exactly if its record says so. It may have restarted
 // since, or lack the checksums of others.
-func (t *Tally) Result(self Self) proto.Comparison {
+func (t *tally) resultFor(own self) proto.Comparison {
 	r := t.result
-	if r.Split = self.SplitAt > 0; r.Split {
-		r.Index = cmp.Or(r.Index, self.SplitAt)
+	if r.Split = own.splitAt > 0; r.Split {
+		r.Index = cmp.Or(r.Index, own.splitAt)
 	}
-	switch isListed := slices.Contains(r.Differing, self.ID); {
-	case self.DiffersAt > 0 && !isListed:
-		r.Index, r.Split = cmp.Or(r.Index, self.DiffersAt), false
-		r.Differing = slices.Sorted(slices.Values(append(slices.Clip(r.Differing), self.ID)))
-	case self.DiffersAt == 0 && isListed:
-		r.Differing = slices.DeleteFunc(slices.Clone(r.Differing), func(id proto.NodeID) bool { return id == self.ID })
+	switch isListed := slices.Contains(r.Differing, own.id); {
+	case own.differsAt > 0 && !isListed:
+		r.Index, r.Split = cmp.Or(r.Index, own.differsAt), false
+		r.Differing = slices.Sorted(slices.Values(append(slices.Clip(r.Differing), own.id)))
+	case own.differsAt == 0 && isListed:
+		r.Differing = slices.DeleteFunc(slices.Clone(r.Differing), func(id proto.NodeID) bool { return id == own.id })
 	}
 	return r
 }
 
-// HasFindings reports whether the last result names a member.
-func (t *Tally) HasFindings() bool { return len(t.result.Differing) > 0 }
-
-// ForgetReplaced drops the findings about other members that were removed or replaced since.
-func (t *Tally) ForgetReplaced(self proto.NodeID, present proto.Configuration) {
+// forgetReplaced drops the findings about other members that were removed or replaced since.
+func (t *tally) forgetReplaced(self proto.NodeID, present proto.Configuration) {
 	r := &t.result
 	isGone := func(id proto.NodeID) bool {
 		from, isMember := present.Origins[id]
@@ -130,18 +115,9 @@ func (t *Tally) ForgetReplaced(self proto.NodeID, present proto.Configuration) {
 	}
 }
 
-// Forget drops the result if it is about the states before an entry.
-func (t *Tally) Forget(before proto.Index) {
+// forget drops the result if it is about the states before an entry.
+func (t *tally) forget(before proto.Index) {
 	if t.result.Index < before {
 		t.result, t.foundAt = proto.Comparison{}, nil
 	}
 }
-
-// FoundAt returns the last entry at which a member was found to differ.
-func (t *Tally) FoundAt(id proto.NodeID) proto.Index { return t.foundAt[id] }
-
-// Members returns those among which the last mark is evaluated.
-func (t *Tally) Members() proto.Configuration { return t.members }
-
-// Last returns the last result as it was found.
-func (t *Tally) Last() proto.Comparison { return t.result }

@@ -1,5 +1,3 @@
-// Package feed knows which entries of a log the state machine has got as commands. The log shows that for all but the commands of
-// sessions. One of those is a repeat if it was not executed: it was executed before, or its session has ended.
 package feed
 
 import (
@@ -9,6 +7,9 @@ import (
 
 	proto "github.com/raft/raft/internal/proto"
 )
+
+// The log shows which entries the state machine has got as commands, for all but the commands of
+// sessions. One of those is a repeat if it was not executed: it was executed before, or its session has ended.
 
 // Span is the entries from First to Last. The zero value has none.
 type Span struct{ First, Last proto.Index }

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/fitness"
+	"github.com/raft/raft/internal/driver/part"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -18,47 +20,28 @@ const (
 	searchTimeouts = 4
 )
 
-// View is what an idle leader knows.
-type View struct {
-	News
-	Group         proto.GroupID
-	Incarnation   uint64 // of the leader
-	Round         uint64 // of heartbeats, the last that has begun
-	IsNewsWhole   bool   // its heartbeats say all that there is to say about the configuration
-	Configuration proto.Configuration
-	Links         *proto.Links
-
-	HeartbeatInterval, ElectionTimeout time.Duration
+// news is what distinguishes the heartbeats of an idle leader.
+type news struct {
+	term      proto.Term
+	last      proto.Index
+	support   Support
+	readRound uint64
 }
 
-// News is what distinguishes the heartbeats of an idle leader.
-type News struct {
-	Term      proto.Term
-	Last      proto.Index
-	Reports   [3]uint64 // about the members
-	ReadRound uint64
+// Support is what its heartbeats say about the members.
+type Support struct {
+	Kind, Version uint64
+	IsKnown       bool // otherwise they do not say all that there is to say about the configuration
 }
 
-// Peer is a follower, as its leader sees it.
-type Peer struct {
-	ID          proto.NodeID
-	Incarnation uint64
-	IsRemoved   bool
-
-	IsFit     bool // it has the whole log, and no trouble
-	IsFailing bool // the last message to it has failed
-	AwaitsAck bool
-	IsFed     bool // it gets a snapshot
-
-	Asked, Answered          uint64 // rounds of heartbeats
-	HeartbeatSentAt, Contact time.Duration
-
-	HasOneAddress, MayHaveMoved bool
+// isFit reports whether a follower has the whole log, and no trouble.
+func isFit(t *part.Turn, p *part.Follower) bool {
+	return p.Match() == t.Log().Last() && p.LastError() == "" && !p.HasOtherIncarnation() && p.Handicap == fitness.None && !p.IsFull && !p.MayHaveRestarted
 }
 
 // leading is zero unless this node leads and is idle.
 type leading struct {
-	news  News
+	news  news
 	group proto.GroupID
 	since time.Duration
 	round uint64 // the last one that had begun by then
@@ -115,35 +98,34 @@ func (g *Group) RestsUntil(id proto.NodeID) time.Duration {
 	return 0
 }
 
-// Lead makes the offers that are due, and reports whether the leader sleeps.
-func (g *Group) Lead(now time.Duration, v *View, peers []Peer) (isAsleep bool) {
+// Lead makes the offers that are due, and reports whether the leader sleeps. places has the whereabouts of the followers, in their order.
+func (g *Group) Lead(t *part.Turn, support Support, places []part.Whereabouts) (isAsleep bool) {
 	l := &g.leading
-	if v.News != l.news {
+	if present := (news{t.Term(), t.Log().Last(), support, t.ReadRound()}); present != l.news {
 		g.WakeLeader()
-		*l = leading{news: v.News, group: v.Group, since: now, round: v.Round}
+		*l = leading{news: present, group: t.Settings().Group, since: t.Now, round: t.Round()}
 	}
-	if now < l.since+idleIntervals*v.HeartbeatInterval || !v.IsNewsWhole {
+	if t.Now < l.since+idleIntervals*t.HeartbeatInterval() || !support.IsKnown {
 		return false
 	}
 	isFirst := l.rests == nil
-	for i := range peers {
-		p := &peers[i]
-		if isFirst && !p.IsRemoved {
-			l.rests = append(l.rests, rest{id: p.ID, since: l.since, round: l.round})
+	for _, p := range t.Followers {
+		if isFirst && !p.IsRemoved() {
+			l.rests = append(l.rests, rest{id: p.ID(), since: l.since, round: l.round})
 		}
-		if r := g.restOf(p.ID); r != nil {
-			g.advanceOffer(now, v, p, r)
+		if r := g.restOf(p.ID()); r != nil {
+			g.advanceOffer(t, p, r)
 		}
 	}
-	hasMajority := v.Configuration.QuorumValue(func(id proto.NodeID) uint64 {
+	hasMajority := t.Configuration().QuorumValue(func(id proto.NodeID) uint64 {
 		r := g.restOf(id)
 		return proto.BoolToUint(r == nil || r.state == agreed) // the leader has none
 	}) == 1
 	isAsleep = true
-	for i := range peers {
-		r := g.restOf(peers[i].ID)
+	for i, p := range t.Followers {
+		r := g.restOf(p.ID())
 		if r != nil {
-			g.advanceLeavingOut(now, v, &peers[i], r, hasMajority)
+			g.advanceLeavingOut(t, p, places[i], r, hasMajority)
 		}
 		isAsleep = isAsleep && r != nil && r.until == core.Never
 	}
@@ -151,66 +133,39 @@ func (g *Group) Lead(now time.Duration, v *View, peers []Peer) (isAsleep bool) {
 }
 
 // advanceOffer offers sleep to a follower that has the whole log, and has answered a heartbeat with the last news.
-func (g *Group) advanceOffer(now time.Duration, v *View, p *Peer, r *rest) {
-	switch link := v.Links.To(r.id); {
-	case r.state == awake && p.IsFit && p.Answered > r.round && !p.AwaitsAck && link.ID != 0:
+func (g *Group) advanceOffer(t *part.Turn, p *part.Follower, r *rest) {
+	switch link := t.Links().To(r.id); {
+	case r.state == awake && isFit(t, p) && p.Answered() > r.round && !p.AwaitsAck() && link.ID != 0:
 		g.offers++
-		r.state, r.since, r.link, r.offer = offered, now, link.ID, g.offers
-		g.notify(r, proto.SleepNotice{Sleeps: true, Last: v.Last, LeaderIncarnation: v.Incarnation, FollowerIncarnation: p.Incarnation})
-	case r.state == offered && now >= r.since+searchTimeouts*v.ElectionTimeout: // no replica was there to answer
-		g.resumeHeartbeats(now, v.Round, r)
-	case r.state == agreed && !p.IsFit:
-		g.resumeHeartbeats(now, v.Round, r)
+		r.state, r.since, r.link, r.offer = offered, t.Now, link.ID, g.offers
+		g.notify(r, proto.SleepNotice{Sleeps: true, Last: t.Log().Last(), LeaderIncarnation: t.Settings().Incarnation, FollowerIncarnation: p.Incarnation()})
+	case r.state == offered && t.Now >= r.since+searchTimeouts*t.ElectionTimeout(): // no replica was there to answer
+		g.resumeHeartbeats(t.Now, t.Round(), r)
+	case r.state == agreed && !isFit(t, p):
+		g.resumeHeartbeats(t.Now, t.Round(), r)
 	}
 }
 
 // advanceLeavingOut decides which followers get no heartbeats. One whose host answers for it with refusals has no timer
 // to keep quiet, and gets one heartbeat per election timeout. So does an absent one that may be at either of two addresses.
-func (g *Group) advanceLeavingOut(now time.Duration, v *View, p *Peer, r *rest, hasMajority bool) {
-	link := v.Links.To(r.id)
-	hasSearched := now >= r.since+searchTimeouts*v.ElectionTimeout
-	isSilent := p.IsFailing || now >= p.Contact+v.ElectionTimeout/2
-	mayRest := hasMajority && r.state == awake && isSilent && !p.IsFed
+func (g *Group) advanceLeavingOut(t *part.Turn, p *part.Follower, place part.Whereabouts, r *rest, hasMajority bool) {
+	link, isFailing := t.Links().To(r.id), p.LastError() != ""
+	hasSearched := t.Now >= r.since+searchTimeouts*t.ElectionTimeout()
+	isSilent := isFailing || t.Now >= p.Contact()+t.ElectionTimeout()/2
+	mayRest := hasMajority && r.state == awake && isSilent && p.Transfer() == nil
 	switch {
 	case r.state == leftOut && !hasMajority:
-		g.resumeHeartbeats(now, v.Round, r)
-	case mayRest && link.IsAbsent && (hasSearched && !p.MayHaveMoved || p.HasOneAddress):
+		g.resumeHeartbeats(t.Now, t.Round(), r)
+	case mayRest && link.IsAbsent && (hasSearched && !place.MayHaveMoved || place.HasOneAddress):
 		r.state = leftOut
 	}
 	switch {
 	case r.state >= agreed:
 		r.until = core.Never
-	case mayRest && hasSearched && (link.ID != 0 || link.IsAbsent) && p.IsFailing && p.Contact <= r.since:
-		r.until = p.HeartbeatSentAt + v.ElectionTimeout
+	case mayRest && hasSearched && (link.ID != 0 || link.IsAbsent) && isFailing && p.Contact() <= r.since:
+		r.until = p.HeartbeatSentAt() + t.ElectionTimeout()
 	default:
 		r.until = 0
-	}
-}
-
-// NextRareHeartbeat returns until when an idle leader on a busy host omits heartbeats, because a sleeping one would send no pulse
-// either, or 0. It does if the follower has the last news. Otherwise thousands of groups
-// on their way to sleep take half of the host from those that have work.
-func (g *Group) NextRareHeartbeat(p Peer, links *proto.Links, interval time.Duration) time.Duration {
-	if g.leading.news.Term == 0 || links.Period <= interval || p.IsRemoved {
-		return 0
-	}
-	isInformed := p.IsFit && p.Answered >= max(p.Asked, g.leading.round+1)
-	if !isInformed || links.To(p.ID).ID == 0 {
-		return 0
-	}
-	return p.HeartbeatSentAt - p.HeartbeatSentAt%interval + links.Period
-}
-
-// NextOffer returns when an idle leader makes its first offers, or core.Never if that has passed. It returns 0 if this node is
-// no idle leader.
-func (g *Group) NextOffer(interval time.Duration) time.Duration {
-	switch l := &g.leading; {
-	case l.news.Term == 0:
-		return 0
-	case l.rests == nil:
-		return l.since + idleIntervals*interval
-	default:
-		return core.Never
 	}
 }
 
@@ -222,19 +177,19 @@ type Pulses struct {
 	WasUnasked bool          // the follower was left out although its host is there, so its silence proves nothing
 }
 
-// CatchUp follows the link to one follower. round is that of View.
-func (g *Group) CatchUp(now time.Duration, round uint64, id proto.NodeID, links *proto.Links) Pulses {
+// CatchUp follows the link to one follower.
+func (g *Group) CatchUp(t *part.Turn, id proto.NodeID) Pulses {
 	r := g.restOf(id)
 	if r == nil {
 		return Pulses{}
 	}
-	switch link := links.To(id); {
+	switch link := t.Links().To(id); {
 	case r.state == offered && link.ID != r.link:
-		g.resumeHeartbeats(now, round, r)
+		g.resumeHeartbeats(t.Now, t.Round(), r)
 	case r.state == agreed && link.ID == r.link:
 		return Pulses{HasAgreed: true, HeardAt: link.HeardAt}
 	case r.state == agreed:
-		g.resumeHeartbeats(now, round, r)
+		g.resumeHeartbeats(t.Now, t.Round(), r)
 		if link.Peer != "" {
 			r.state, r.until = leftOut, core.Never
 		}
@@ -246,29 +201,22 @@ func (g *Group) CatchUp(now time.Duration, round uint64, id proto.NodeID, links 
 }
 
 // HandleAnswer handles a follower's notice, and reports whether that follower has woken.
-func (g *Group) HandleAnswer(now time.Duration, round uint64, n proto.RoutedNotice) (hasWoken bool) {
+func (g *Group) HandleAnswer(t *part.Turn, n proto.RoutedNotice) (hasWoken bool) {
 	switch r := g.restOf(n.Peer); {
-	case r == nil || r.link != n.Link || r.offer != n.Offer || n.Term != g.leading.news.Term:
+	case r == nil || r.link != n.Link || r.offer != n.Offer || n.Term != g.leading.news.term:
 	case n.Sleeps:
 		r.state = agreed
 	default:
 		hasWoken = r.state == agreed
-		g.resumeHeartbeats(now, round, r)
+		g.resumeHeartbeats(t.Now, t.Round(), r)
 	}
 	return hasWoken
 }
 
 // Resume resumes the heartbeats to a follower that shows that it runs, or that it misses its leader.
-func (g *Group) Resume(now time.Duration, round uint64, id proto.NodeID) {
+func (g *Group) Resume(t *part.Turn, id proto.NodeID) {
 	if r := g.restOf(id); r != nil {
-		g.resumeHeartbeats(now, round, r)
-	}
-}
-
-// ResumeReturned resumes the heartbeats to a follower whose host has returned, unless it has got an offer since.
-func (g *Group) ResumeReturned(now time.Duration, round uint64, id proto.NodeID) {
-	if r := g.restOf(id); r != nil && r.link == 0 {
-		g.resumeHeartbeats(now, round, r)
+		g.resumeHeartbeats(t.Now, t.Round(), r)
 	}
 }
 
@@ -281,13 +229,13 @@ func (g *Group) resumeHeartbeats(now time.Duration, round uint64, r *rest) {
 }
 
 func (g *Group) notify(r *rest, n proto.SleepNotice) {
-	n.Group, n.Term, n.Offer = g.leading.group, g.leading.news.Term, r.offer
+	n.Group, n.Term, n.Offer = g.leading.group, g.leading.news.term, r.offer
 	g.notices = append(g.notices, proto.RoutedNotice{Peer: r.id, Link: r.link, IsOfLeader: true, SleepNotice: n})
 }
 
 // WakeLeader withdraws all offers, because this node is not an idle leader any more.
 func (g *Group) WakeLeader() {
-	if g.leading.news.Term == 0 {
+	if g.leading.news.term == 0 {
 		return
 	}
 	for i := range g.leading.rests {

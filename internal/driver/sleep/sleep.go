@@ -7,6 +7,10 @@
 package sleep
 
 import (
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/part"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -16,6 +20,7 @@ type Group struct {
 	following proto.RoutedNotice // the offer that this follower has agreed to; zero: none
 	offers    uint64
 	notices   []proto.RoutedNotice
+	rollCalls []rollCall
 }
 
 // TakeNotices returns what is to be sent to the peers, in order.
@@ -54,4 +59,39 @@ func (g *Group) WakeFollower() {
 func (g *Group) answer(n proto.RoutedNotice, sleeps bool) {
 	answer := proto.SleepNotice{Group: n.Group, Term: n.Term, Offer: n.Offer, Sleeps: sleeps}
 	g.notices = append(g.notices, proto.RoutedNotice{Peer: n.Peer, Link: n.Link, SleepNotice: answer})
+}
+
+// NoticeReceived carries the notice of a peer.
+type NoticeReceived proto.RoutedNotice
+
+func (NoticeReceived) IsEvent() {}
+
+// IsOfLeader reports whether this node follows the sender of an offer, and has the same log.
+func IsOfLeader(t *part.Turn, n proto.RoutedNotice) bool {
+	follows := t.Role() == proto.Follower && t.Term() == n.Term && t.Leader() == n.Peer && t.LeaderIncarnation() == n.LeaderIncarnation && !t.IsLeaderGone()
+	return follows && t.Settings().Incarnation == n.FollowerIncarnation && t.Log().Last() == n.Last
+}
+
+// LastPulse returns when a sleeping follower has last heard its leader's host, or 0.
+func (g *Group) LastPulse(t *part.Turn) time.Duration {
+	return t.Links().From(g.following.Link).HeardAt
+}
+
+// LeaderHeard returns what the pulses have shown a sleeping follower in place of heartbeats. One whose link has ended wakes.
+func (g *Group) LeaderHeard(t *part.Turn) core.LeaderHeard {
+	if link := t.Links().From(g.following.Link); link.ID != 0 {
+		return core.LeaderHeard{At: link.HeardAt}
+	}
+	g.WakeFollower()
+	return core.LeaderHeard{At: t.Now - t.ElectionTimeout()}
+}
+
+// Stop ends all agreements and waits.
+func (g *Group) Stop(t *part.Turn, err error) {
+	g.WakeFollower()
+	g.WakeLeader()
+	for _, call := range g.rollCalls {
+		t.End(call.Done, 0, err)
+	}
+	g.rollCalls = nil
 }

@@ -1,6 +1,3 @@
-// Package space divides a node's disk between the log and the snapshots. Only a snapshot lets a node remove entries, so the
-// log never takes the space of the next one. As space gets short, the node removes what it can do without, and then takes that
-// snapshot early.
 package space
 
 import (

@@ -1,5 +1,3 @@
-// Package witness counts what a witness keeps, and says how much more its leader may append. None of this is needed for
-// safety: package core decides what a witness may forget.
 package witness
 
 import (

@@ -6,6 +6,9 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/leading"
+	"github.com/raft/raft/internal/driver/membership"
+	"github.com/raft/raft/internal/driver/state"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
@@ -68,15 +71,15 @@ func (n *Node) Propose(command []byte, done func(proto.Result, error)) {
 func (n *Node) End() error { return store.SnapshotsOf(n.storage).Close() }
 
 func (n *Node) TakeSnapshot() {
-	n.replica.Post(driver.SnapshotRequested{Done: func(proto.Index, error) {}})
+	n.replica.Post(state.SnapshotRequested{Done: func(proto.Index, error) {}})
 }
 
 func (n *Node) TransferLeadership() {
-	n.replica.Post(driver.TransferRequested{Done: func(proto.Index, error) {}})
+	n.replica.Post(leading.TransferRequested{Done: func(proto.Index, error) {}})
 }
 
 func (n *Node) ChangeMembers(expected proto.Index, change proto.MemberChange) {
-	n.replica.Post(driver.ChangeRequested{Expected: expected, Changes: []proto.MemberChange{change}, Done: func(proto.Index, error) {}})
+	n.replica.Post(membership.ChangeRequested{Expected: expected, Changes: []proto.MemberChange{change}, Done: func(proto.Index, error) {}})
 }
 
 // What the replica calls.

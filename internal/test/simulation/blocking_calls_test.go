@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/reading"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/sim"
@@ -67,7 +67,7 @@ func (s *groupWait) check() {
 		return
 	}
 	s.turn = s.turns
-	if now := s.clock.Now(); now > s.at+driver.ReadDelay {
+	if now := s.clock.Now(); now > s.at+reading.Delay {
 		s.at = now
 		s.spans++
 	}

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/raft/raft/internal/driver"
 	"github.com/raft/raft/internal/driver/compare"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
@@ -74,7 +73,7 @@ func (m injector) Diverge(i int) {
 
 // diverge works once in a run.
 func (n *node) diverge() {
-	if n.settings.checksums == driver.NoChecksums || n.divergence.hasBegun || n.driver == nil || n.isWitness {
+	if n.settings.checksums == compare.NoChecksums || n.divergence.hasBegun || n.driver == nil || n.isWitness {
 		return
 	}
 	n.divergence.hasBegun, n.machine.wrong = true, true
@@ -110,9 +109,9 @@ func (m *stateMachine) sum() uint64 {
 
 func (n *node) stopsOnDivergence() bool { return n.seed%3 == 0 && !n.finding().tolerated }
 
-func (n *node) checksums() driver.ChecksumSource {
+func (n *node) checksums() compare.Source {
 	if n.finding().isUncompared || n.isWitness {
-		return driver.NoChecksums
+		return compare.NoChecksums
 	}
 	return (&stateMachine{node: n}).Funcs().ChecksumSource()
 }
@@ -232,9 +231,9 @@ func (m *stateMachine) Funcs() replica.MachineFuncs {
 	f := replica.NewMachineFuncs(nil, m.Snapshot, m.Restore)
 	f.AppliedIndex, f.Sync = m.AppliedIndex, m.Sync
 	switch m.node.settings.checksums {
-	case driver.NoChecksums:
+	case compare.NoChecksums:
 		return f
-	case driver.MachineChecksum:
+	case compare.MachineChecksum:
 		f.Checksum = func() (uint64, error) { return m.sum(), nil }
 		return f
 	}

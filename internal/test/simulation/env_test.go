@@ -8,6 +8,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/state"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
@@ -236,7 +237,7 @@ func (n *node) runJob(j *replica.Job) {
 	switch e := result.(type) {
 	case core.EntriesRead:
 		n.world.Count("reads for followers")
-	case driver.StreamSpooled:
+	case state.StreamSpooled:
 		n.world.Count("streams that wrote ahead")
 	case core.ChunkStored:
 		n.recordStored(e, wasReceiving)
@@ -264,7 +265,7 @@ func (n *node) countingSnapshots(write func() core.Event) func() core.Event {
 	}
 	isJoint := n.driver.ConfigurationAt(at).IsJoint()
 	return func() core.Event {
-		written := write().(driver.SnapshotWritten)
+		written := write().(state.Written)
 		n.count(written.Err, "snapshots taken", "snapshots that could not be taken")
 		if written.Lacked > 0 {
 			n.world.Count("snapshots that found no room")

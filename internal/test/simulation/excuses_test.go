@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/leading"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/test/testenv"
 )
@@ -186,7 +186,7 @@ func (s *simulation) excusesStandstill() bool {
 
 // lastCopyTime is how long a leader with the only copy of some data takes to give up. It tries ten times to hand
 // over, and then waits for another leader.
-const lastCopyTime = (10*(driver.PostponeTimeouts+1) + 40) * electionTimeout
+const lastCopyTime = (10*(leading.PostponeTimeouts+1) + 40) * electionTimeout
 
 // graceOfDamage waits for a damaged member without which nobody can lead, or for the operator who undoes the damage of one that the majority needs.
 func (s *simulation) graceOfDamage() time.Duration {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
-	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/compare"
 	"github.com/raft/raft/internal/recovery"
 	"github.com/raft/raft/internal/store/vfs"
 )
@@ -115,7 +115,7 @@ func (r *hostRun) planRecovery() {
 // recoverBesideDiverged ends some runs. A group grows to all hosts, and finds that the state of one member differs. Then only
 // that member and one other survive. The recovered group must commit, and take the hosts of the others.
 func (r *hostRun) recoverBesideDiverged() error {
-	at := slices.IndexFunc(r.groups[1:], func(g *simulation) bool { return g.settings.checksums != driver.NoChecksums }) // group 0 may have plain nodes
+	at := slices.IndexFunc(r.groups[1:], func(g *simulation) bool { return g.settings.checksums != compare.NoChecksums }) // group 0 may have plain nodes
 	if at < 0 || len(r.machines) < 4 {
 		return nil
 	}

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/compare"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/sim"
 	"github.com/raft/raft/internal/store/vfs"
@@ -113,7 +113,7 @@ func (r *hostRun) drawGroupSettings(random *rand.Rand) runSettings {
 	if s.volumeBytes > 0 || s.snapshotRate < s.largest { // these runs are too small for such a command
 		s.largest = 0
 	}
-	s.checksums = pick(random, s.checksums, driver.NoChecksums) // comparisons keep a group awake, which makes runs slow
+	s.checksums = pick(random, s.checksums, compare.NoChecksums) // comparisons keep a group awake, which makes runs slow
 	return s
 }
 

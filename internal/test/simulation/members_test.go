@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/part"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/sim"
 	"github.com/raft/raft/internal/wire"
@@ -180,7 +181,7 @@ func withPromotions(one proto.Configuration) []proto.Configuration {
 			promoted.Incoming = append(slices.Clip(promoted.Incoming), m.ID)
 			variants = append(variants, promoted)
 			if old := one.Intents[m.ID].Replaces; old != "" {
-				promoted.Incoming = driver.Without(promoted.Incoming, old)
+				promoted.Incoming = part.Without(promoted.Incoming, old)
 				variants = append(variants, promoted)
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/reading"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/sim"
@@ -56,7 +57,7 @@ func (c *caller) view(options proto.ReadOptions, read func()) (proto.Index, erro
 	machine, state := n.machine, n.machine.store
 	since, _ := c.replica.Gate.Epoch()
 	if !n.faultsOver && n.random.IntN(4) == 0 {
-		c.runsFrom = n.world.Now() + n.upTo(driver.ReadDelay)
+		c.runsFrom = n.world.Now() + n.upTo(reading.Delay)
 	}
 	return c.replica.ViewState(c.ctx, options, func(context.Context) error {
 		if epoch, _ := c.replica.Gate.Epoch(); machine.store != state && epoch == since || machine.isPartial {

@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/compare"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/sim"
 )
@@ -14,7 +14,7 @@ import (
 
 // withRollingUpdate makes one run in eight such a run. Another version would void what the judge knows about a wrong state.
 func (s runSettings) withRollingUpdate(random *rand.Rand) runSettings {
-	s.updates = random.IntN(4) == 0 && s.checksums == driver.NoChecksums
+	s.updates = random.IntN(4) == 0 && s.checksums == compare.NoChecksums
 	return s
 }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/vmihailenco/msgpack/v5"
 
 	"github.com/raft/raft/internal/core"
-	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/state"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/session"
 	"github.com/raft/raft/internal/replica"
@@ -23,9 +23,9 @@ import (
 func (n *node) checkSessions(event core.Event) {
 	var index proto.Index
 	switch e := event.(type) {
-	case *driver.EntriesApplied:
+	case *state.EntriesApplied:
 		index = e.Index
-	case driver.SnapshotRestored:
+	case state.Restored:
 		index, n.skippedTo = e.ID.Index, max(n.skippedTo, e.ID.Index)
 	default:
 		return

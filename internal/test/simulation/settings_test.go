@@ -4,7 +4,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/compare"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
@@ -48,7 +48,7 @@ type runSettings struct {
 	turnover     bool // members are replaced all the time, each with a new id
 	durable      bool // state machines keep their own state
 	sessionBytes int  // the bound on the replies that sessions keep
-	checksums    driver.ChecksumSource
+	checksums    compare.Source
 
 	largest       int  // bytes of the few large commands; 0: there are none
 	appliesSingly bool // most state machines have no ApplyBatch
@@ -102,7 +102,7 @@ func drawSettings(random *rand.Rand) runSettings {
 	settings.durable = random.IntN(4) == 0
 	settings.uneven = settings.snapshots > 0 && random.IntN(3) == 0
 	settings.twins = settings.nodes == 3 && random.IntN(8) == 0
-	settings.checksums = []driver.ChecksumSource{driver.NoChecksums, driver.NoChecksums, driver.MachineChecksum, driver.UnknownChecksum}[random.IntN(4)]
+	settings.checksums = []compare.Source{compare.NoChecksums, compare.NoChecksums, compare.MachineChecksum, compare.UnknownChecksum}[random.IntN(4)]
 	settings.appliesSingly, settings.verifies = random.IntN(3) == 0, random.IntN(40) == 0
 	if random.IntN(10) == 0 && min(settings.pending, settings.snapshotRate) > replica.LargeCommand { // that rate also paces followers that catch up
 		settings.largest = replica.LargeCommand

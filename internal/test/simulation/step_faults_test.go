@@ -3,7 +3,7 @@ package simulation
 import (
 	"fmt"
 
-	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/leading"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/sim"
@@ -62,7 +62,7 @@ func (n *node) disturbHandover(successor proto.NodeID) {
 // depose makes a leader hand over, or cuts it off.
 func (s *simulation) depose(leader *node) {
 	if s.random.IntN(2) == 0 {
-		leader.replica.Post(driver.TransferRequested{To: "", Done: func(proto.Index, error) {}})
+		leader.replica.Post(leading.TransferRequested{To: "", Done: func(proto.Index, error) {}})
 		return
 	}
 	s.world.Inject(sim.Plan{{For: 3 * electionTimeout, Kind: sim.Isolate, Node: leader.number}}, s.network, injector{s})

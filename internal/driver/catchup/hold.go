@@ -1,0 +1,115 @@
+package catchup
+
+import (
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/part"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// A catch-up ends after one snapshot only if the leader still has the entries that follow it. So it holds them while the
+// follower gets further, until that keeps up with the log. A follower that is faster than the writes lacks fewer bytes of
+// entries than it has got of the snapshot. That bounds what is held, beyond the entries that are not its fault.
+
+// hold is what a follower may claim of its leader's log for that. The zero value is nothing.
+type hold struct {
+	after   proto.Index   // it needs the entries after this one
+	bytes   uint64        // that these may have
+	pinned  uint64        // the part of those that is owed to the size of the state
+	movedAt time.Duration // when it last got further, or had all entries
+
+	of      *core.Transfer
+	earlier uint64 // bytes that were applied before that began
+	excused uint64 // and while it waited for the state machine
+	applied uint64 // Sizes.Total at the last look
+
+	// Once the snapshot has arrived, it catches up in rounds.
+	target proto.Index
+	since  time.Duration
+}
+
+// Log is what a hold is measured by.
+type Log struct {
+	part.Sizes
+	SnapshotBytes int // the setting
+}
+
+// advance reports whether the hold has ended.
+func (h *hold) advance(t *part.Turn, p *part.Follower, log Log) bool {
+	sent, compacted, last := p.Transfer(), t.Log().Compacted().Index, t.Log().Last()
+	if sent != nil && sent.Index() >= compacted && (sent.IsStreamed() || t.IsInContact(p)) {
+		h.followTransfer(t, p, log)
+		return false
+	}
+	if h.after == 0 {
+		return false
+	}
+	if p.Match() > h.after || p.Match() == last || p.IsPaced() {
+		h.after, h.movedAt = max(h.after, p.Match()), t.Now
+	}
+	if sent != nil && sent.Index() < compacted {
+		t.Warn("cannot hold log", p.ID(), "the entries after its snapshot are gone, because the disk is full or commands come faster than "+
+			"it receives: it needs another snapshot")
+	}
+	hasFailed := p.Match() < h.after || t.LacksCompacted(p) || t.Now >= h.movedAt+t.StallTime()
+	keepsUp := t.Now-h.since < t.ElectionTimeout() && p.Next() > last // a compaction could take what is not sent yet
+	switch {
+	case hasFailed, p.Match() >= h.target && keepsUp && !p.Machine.IsLacking:
+		*h = hold{}
+		return true
+	case p.Match() >= h.target:
+		h.target, h.since = last, t.Now
+	}
+	return false
+}
+
+// followTransfer lets the hold grow with the snapshot. A view that hangs must not hold the log for ever, and one that is
+// slow to begin must get through. So the patience with it grows with each failed stream.
+func (h *hold) followTransfer(t *part.Turn, p *part.Follower, log Log) {
+	sent := p.Transfer()
+	if h.of != sent {
+		*h = hold{of: sent, earlier: log.Total - log.At(sent.Index()).Bytes, applied: log.Total}
+	}
+	if read := sent.ReadTime(t.Now); read > sent.Waited(t.Now) && read < t.StallTime()+4*p.Attempts.Took {
+		h.excused += log.Total - h.applied
+	}
+	slack := 4 * uint64(log.SnapshotBytes) // a transfer takes a while to begin
+	if t.IsHosted {
+		slack = uint64(min(int64(log.SnapshotBytes), t.Allowance.LogCeiling/8))
+	}
+	h.applied, h.pinned = log.Total, sent.LeastSize()+h.excused
+	h.after, h.bytes, h.movedAt = sent.Index(), h.earlier+max(sent.Size(), sent.Next())+h.excused+slack, t.Now
+	h.target, h.since = t.Log().Last(), t.Now
+}
+
+// Pinned returns the most bytes that one hold owes to the size of the state.
+func (c *Followers) Pinned(t *part.Turn) (bytes uint64) {
+	for _, p := range t.Followers {
+		bytes = max(bytes, c.each.Of(p).hold.pinned)
+	}
+	return bytes
+}
+
+// AddClaims appends the holds, and the entries that followers in contact lack. A host that is short of LogBytes holds only what is
+// pinned, because the rest would make this leader full.
+func (c *Followers) AddClaims(claims []part.Claim, t *part.Turn, holdsOnlyPinned bool) []part.Claim {
+	for _, p := range t.Followers {
+		if h := &c.each.Of(p).hold; h.after > 0 && holdsOnlyPinned {
+			claims = append(claims, part.Claim{After: h.after, Kind: part.Necessity, Bytes: min(h.bytes, part.PinFactor*h.pinned)})
+		} else if h.after > 0 {
+			claims = append(claims, part.Claim{After: h.after, Kind: part.Necessity, Bytes: h.bytes})
+		}
+		has := p.Match()
+		if sent := p.Transfer(); sent != nil {
+			has = max(has, sent.Index())
+		} else if t.LacksCompacted(p) {
+			has = t.Snapshot().Index
+		}
+		mayContinue := has >= t.Log().Compacted().Index || !t.LacksCompacted(p)
+		if mayContinue && t.IsInContact(p) && !p.HasOtherIncarnation() {
+			claims = append(claims, part.Claim{After: has, Kind: part.Precaution})
+		}
+	}
+	return claims
+}

@@ -1,0 +1,289 @@
+package membership
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/part"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// Before a leader adds a node, it asks which incarnation the node has, so that the configuration that adds a member names
+// its incarnation. The question is a pre-vote request addressed to WhichIncarnation.
+
+// query is a change that waits until the members that it adds have named their incarnations.
+type query struct {
+	ChangeRequested
+	purpose      QueryPurpose
+	number       proto.Index                  // of the question
+	began        time.Duration                // when the first question was sent
+	since        time.Duration                // when the present one was first sent
+	incarnations map[proto.NodeID]incarnation // zero: no answer yet
+	askAt        time.Duration                // when the question is repeated
+	lastError    string                       // why the last question had no answer
+	isRefused    bool                         // that was a refusal, so the node runs
+}
+
+// incarnation is what a node answers.
+type incarnation struct {
+	number    uint64
+	isWitness bool
+}
+
+// QueryPurpose says what happens with the answer to a question.
+type QueryPurpose uint8
+
+const (
+	forChange      QueryPurpose = iota // the change is made
+	ForIncarnation                     // the caller gets the incarnation
+	ForFirstAnswer                     // the same, or 0 once a question to that address has failed
+)
+
+// IncarnationRequested asks which incarnation answers for an id at an address.
+type IncarnationRequested struct {
+	Member  proto.Member
+	Purpose QueryPurpose
+	part.Done
+}
+
+func (IncarnationRequested) IsEvent() {}
+
+// queryTimeouts is after how many election timeouts without an answer a change fails.
+const queryTimeouts = 10
+
+// newcomers returns the ids of the members that a change adds, with no incarnations yet.
+func (e ChangeRequested) newcomers() map[proto.NodeID]incarnation {
+	incarnations := map[proto.NodeID]incarnation{}
+	for _, change := range e.Changes {
+		if change.Kind == proto.ChangeAdd {
+			incarnations[change.Member.ID] = incarnation{}
+		}
+	}
+	return incarnations
+}
+
+// Newcomers returns the nodes that this leader asks for their incarnations, in order to add them.
+func (m *Members) Newcomers() (members []proto.Member) {
+	for _, q := range m.queries {
+		for _, change := range q.Changes {
+			if change.Kind == proto.ChangeAdd {
+				members = append(members, change.Member)
+			}
+		}
+	}
+	return members
+}
+
+// Revision grows when they change.
+func (m *Members) Revision() uint64 { return m.revision }
+
+// Dismissal returns what the answer to a pre-vote tells a stranger, or 0. A leader tells a removed member for a short while only. One that
+// was away finds out by asking. core/dismissal.go has what follows from that.
+func (m *Members) Dismissal(t *part.Turn, of proto.NodeID) proto.Index {
+	isStranger := t.Configuration().Slot(of).ID == "" && !slices.ContainsFunc(m.Newcomers(), func(one proto.Member) bool { return one.ID == of })
+	if !isStranger || !t.Leads() || !t.CommittedInTerm() || !t.IsConfigurationFinal() {
+		return 0
+	}
+	return t.Commit()
+}
+
+// Ask asks a node for its incarnation without adding it.
+func (m *Members) Ask(t *part.Turn, e IncarnationRequested) {
+	if !t.Serves() {
+		t.End(e.Done, 0, t.NotLeader())
+		return
+	}
+	m.startQuery(t, ChangeRequested{Changes: []proto.MemberChange{{Kind: proto.ChangeAdd, Member: e.Member}}, Done: e.Done}, e.Purpose)
+}
+
+// startQuery starts to ask the members that a change adds for their incarnations.
+func (m *Members) startQuery(t *part.Turn, e ChangeRequested, purpose QueryPurpose) {
+	if len(m.queries) == MaxQueuedChanges {
+		t.End(e.Done, 0, fmt.Errorf("%w: %d other calls are already waiting for new members", proto.ErrChangeInProgress, MaxQueuedChanges))
+		return
+	}
+	q := &query{ChangeRequested: e, purpose: purpose, began: t.Now}
+	m.queries, m.revision = append(m.queries, q), m.revision+1
+	m.restartQuery(t, q)
+}
+
+// restartQuery sends a new question to all newcomers.
+func (m *Members) restartQuery(t *part.Turn, q *query) {
+	m.asked++
+	q.number, q.since, q.incarnations = m.asked, t.Now, q.newcomers()
+	q.send(t)
+}
+
+// endQuery forgets a query, and with it the addresses of its newcomers.
+func (m *Members) endQuery(q *query) {
+	m.queries, m.revision = slices.DeleteFunc(slices.Clone(m.queries), func(other *query) bool { return other == q }), m.revision+1
+}
+
+// missing returns the newcomers that have not answered.
+func (q *query) missing() []proto.NodeID {
+	return slices.DeleteFunc(proto.SortedKeys(q.incarnations), func(id proto.NodeID) bool { return q.incarnations[id].number > 0 })
+}
+
+// send sends the present question to those.
+func (q *query) send(t *part.Turn) {
+	q.askAt = t.Now + t.HeartbeatInterval()
+	for _, id := range q.missing() {
+		ask(t, id, q.number, 0)
+	}
+}
+
+// ask sends a question. vacancy is the generation of the one that the node is to fill, or 0.
+func ask(t *part.Turn, id proto.NodeID, number, vacancy proto.Index) {
+	t.Ask(id, &proto.VoteRequest{
+		Header: t.Header(id, proto.WhichIncarnation), Term: t.Term() + 1, PreVote: true, LastLogIndex: number, Added: vacancy,
+		Address: t.Settings().Address, Cluster: t.Settings().Cluster, Members: new(t.MemberIncarnations()), KnowsWitnesses: true,
+	}, 0)
+}
+
+// incarnationIn returns the incarnation that a node has named, or why it cannot be added.
+func incarnationIn(e *core.ResponseReceived) (incarnation, error) {
+	switch response, _ := e.Response.(*proto.VoteResponse); {
+	case errors.Is(e.Err, proto.ErrWrongCluster):
+		return incarnation{}, fmt.Errorf("%w: %w: %w", proto.ErrInvalidChange, proto.ErrCannotFollow, e.Err)
+	case errors.Is(e.Err, proto.ErrCannotFollow): // its host opens no replica
+		return incarnation{}, fmt.Errorf("%w: %w", proto.ErrInvalidChange, e.Err)
+	case response == nil:
+		return incarnation{}, e.Err
+	default:
+		return incarnation{response.Incarnation, response.Witness}, nil
+	}
+}
+
+// Answered records the answer of a node to a question, and makes the change once all newcomers have answered. Answers to earlier
+// questions do not count, because the node may have lost that incarnation since. logged is its address in the log. Answered reports
+// whether the question has gone there, and not to an address that a caller names.
+func (m *Members) Answered(f Facts, question proto.Index, e *core.ResponseReceived, logged string) (isOfSlot bool) {
+	i := slices.IndexFunc(m.queries, func(q *query) bool { return q.number == question })
+	if i < 0 {
+		return m.noteFound(question, e)
+	}
+	q := m.queries[i]
+	hasMoved := logged != "" && slices.ContainsFunc(q.Changes, func(c proto.MemberChange) bool { return c.Member.ID == e.From && c.Member.Address != logged })
+	switch found, err := incarnationIn(e); {
+	case errors.Is(err, proto.ErrWrongCluster) && hasMoved && !q.hasTriedAddress(f.Turn):
+		q.lastError, q.isRefused = proto.ErrorText(e.Err), true // another cluster may have its old address
+	case errors.Is(err, proto.ErrInvalidChange):
+		m.endQuery(q)
+		f.End(q.Done, 0, err)
+	case q.purpose != forChange && err == nil, q.purpose == ForFirstAnswer && q.hasTriedAddress(f.Turn):
+		m.endQuery(q)
+		f.End(q.Done, proto.Index(found.number), nil)
+	case err != nil:
+		_, q.isRefused = proto.AsRemoteError(err)
+		q.lastError = proto.ErrorText(err)
+	default:
+		q.incarnations[e.From] = found
+		switch {
+		case len(q.missing()) > 0:
+		case f.Now >= q.since+f.ElectionTimeout():
+			m.restartQuery(f.Turn, q) // the first to answer may have lost their disks since
+		default:
+			m.endQuery(q)
+			m.changeTo(f, q.ChangeRequested, q.incarnations)
+		}
+	}
+	return false
+}
+
+// hasTriedAddress reports whether a question has gone to the address that a query names. A host stays at the address
+// of its other groups until calls have failed there, for up to two election timeouts, and may then try a third one.
+func (q *query) hasTriedAddress(t *part.Turn) bool {
+	return !t.IsHosted || t.Now >= q.began+5*t.ElectionTimeout()
+}
+
+// advanceQueries repeats unanswered questions, and fails the changes that have waited too long. A learner
+// that may await its incarnation is added after one election timeout.
+func (m *Members) advanceQueries(f Facts) {
+	timeout := f.ElectionTimeout()
+	for _, q := range m.queries {
+		switch {
+		case q.MayAwaitIncarnation && !q.isRefused && f.Now >= q.began+timeout:
+			m.endQuery(q)
+			m.changeTo(f, q.ChangeRequested, map[proto.NodeID]incarnation{q.missing()[0]: {number: proto.AwaitedIncarnation}})
+		case f.Now >= q.began+queryTimeouts*timeout:
+			m.endQuery(q)
+			f.End(q.Done, 0, silentNewcomer(f.Turn, q.missing()[0], q.lastError))
+		case f.Now >= q.askAt:
+			q.send(f.Turn)
+		}
+	}
+}
+
+func silentNewcomer(t *part.Turn, id proto.NodeID, lastError string) error {
+	return fmt.Errorf("%w: %s has not answered for %v, so its incarnation is unknown: %s; start it with Join, then add it",
+		proto.ErrCannotFollow, id, queryTimeouts*t.ElectionTimeout(), proto.OrUnknown(lastError))
+}
+
+// search asks for the incarnation of a member that awaits its first one, or of a vacancy, until the log names it.
+type search struct {
+	id          proto.NodeID
+	generation  proto.Index
+	number      proto.Index   // of the question
+	since       time.Duration // when this leader began to ask
+	askAt       time.Duration
+	incarnation incarnation // the last answer; zero: there is none
+	lastError   string
+}
+
+// searchFor returns the search for a slot: one that is under way, or a new one.
+func (m *Members) searchFor(now time.Duration, s proto.Slot) search {
+	if q := m.searchOf(s.ID); q.id != "" && q.generation == s.Generation {
+		return q
+	}
+	m.asked++
+	return search{id: s.ID, generation: s.Generation, number: m.asked, since: now, askAt: now}
+}
+
+// searchOf returns the search for an id, or the zero value.
+func (m *Members) searchOf(id proto.NodeID) search {
+	for _, q := range m.searches {
+		if q.id == id {
+			return q
+		}
+	}
+	return search{}
+}
+
+// noteFound records the answer to a search, and reports whether there is one.
+func (m *Members) noteFound(question proto.Index, e *core.ResponseReceived) bool {
+	i := slices.IndexFunc(m.searches, func(q search) bool { return q.number == question })
+	if i < 0 {
+		return false
+	}
+	var err error
+	if m.searches[i].incarnation, err = incarnationIn(e); err != nil {
+		m.searches[i].lastError = proto.ErrorText(err)
+	}
+	return true
+}
+
+// advanceSearch has the incarnation that was found appended to the log, or asks again. A vacancy takes only the one that was admitted.
+func (m *Members) advanceSearch(f Facts, q *search) {
+	s, found, before := f.Configuration().Slot(q.id), map[proto.NodeID]incarnation{q.id: q.incarnation}, m.decided.Next
+	switch {
+	case q.incarnation.number == 0 || f.ContradictsState():
+	case !s.IsVacant:
+		if err := m.tryChange(f, ChangeRequested{Changes: []proto.MemberChange{{Kind: proto.ChangeIntent, Member: s.Member, Force: true}}}, found); err != nil {
+			q.lastError = proto.ErrorText(err)
+		}
+	case q.incarnation.number != s.Intent.Incarnation:
+		q.lastError = "its data directory is not the one that was admitted"
+	default:
+		if err := m.tryChange(f, Addition(f.Configuration(), s.Member, f.ID(), f.Settings().Address), found); err != nil {
+			m.endIntentWaits(f.Turn, q.id, err)
+			q.incarnation, q.lastError = incarnation{}, proto.ErrorText(err)
+		}
+	}
+	if f.Now >= q.askAt && m.decided.Next == before {
+		q.askAt = f.Now + f.HeartbeatInterval()
+		ask(f.Turn, q.id, q.number, s.Generation*proto.Index(proto.BoolToUint(s.IsVacant)))
+	}
+}

@@ -1,0 +1,77 @@
+package part
+
+import (
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/reach"
+)
+
+// What a replica may use of its host. After each step the driver states its demand, and before the next one it
+// gets an allowance. None of this is needed for safety. A replica without a host has only the limits of its settings.
+
+// Allowance is a replica's present part of the budgets of its host.
+type Allowance struct {
+	CacheBytes    int // of entries in memory, applied or not
+	InflightBytes int // under way to one follower
+	SnapshotRate  int
+	ProposedBytes int // of all replicas, which share the links of the host
+
+	OthersSpace int64 // the sum of the other replicas' Demand.Space
+	LogBytes    int64 // of all replicas, with the entries that are not written yet
+	LogCeiling  int64 // how far this replica's commands may raise that; 0: no limit
+	Lacking     int   // how many replicas have Demand.LacksSpace
+
+	MayWrite, MaySend bool // one snapshot
+	MayKeepNeedless   bool // all replicas together have few entries in memory
+
+	// IsBusy says that several groups write at a time. Each message then delays the others, so a leader saves those that
+	// its next commands make needless.
+	IsBusy bool
+
+	LacksElectionSlot bool
+}
+
+// Demand is what a replica uses of the budgets of its host, or waits for.
+type Demand struct {
+	CachedBytes   int // of entries in memory
+	ProposedBytes int // of a leader's commands that are not yet both applied and on its own disk
+	ReceivedBytes int // of a follower's entries that are not on its disk yet
+
+	Space      int64 // of the volume, which the entries that it has accepted will still take: in the log, and in its next snapshot
+	Unwritten  int64 // the part for the log
+	LacksSpace bool  // it measures again and again
+	Pinned     int64 // how much of its log stands in for a state, and does not count against the host's LogBytes
+
+	IsFeeding     bool // it sends a snapshot, or entries that it reads from the disk
+	Writes, Sends bool // a snapshot, or would with an allowance
+	SendsToVoter  bool
+	WritesLater   bool // a snapshot is due, and the state machine has been busy for too long to wait in line
+
+	Elects   bool // it uses an election slot, or waits for one
+	IsUrgent bool // something waits for that election
+}
+
+// Host is what a host tells all its replicas.
+type Host struct {
+	Links      *proto.Links // nil: no replica sleeps
+	IsDraining bool
+	Stall      time.Duration // how long the host's write has taken, once that exceeds DiskStallLimit; otherwise 0
+
+	// Unasked are the peers whose groups have not all contacted this host since it returned. One of them may be the
+	// group that a replica is about to bootstrap.
+	Unasked []proto.NodeID
+
+	Reach reach.Table
+}
+
+// noLinks is what a node without a host knows.
+var noLinks proto.Links
+
+// Links returns those of the host to its peers.
+func (t *Turn) Links() *proto.Links {
+	if t.Host.Links == nil {
+		return &noLinks
+	}
+	return t.Host.Links
+}

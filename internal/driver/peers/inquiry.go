@@ -1,0 +1,83 @@
+package peers
+
+import (
+	"errors"
+
+	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/part"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// How a node finds a leader that does not call it: because one of them has moved, or because this node was removed while it was away.
+
+// ping tests the address of a leader with a pre-vote request. No member grants it, because it describes an empty log. A leader
+// answers a stranger with a dismissal.
+func ping(t *part.Turn, id proto.NodeID, incarnation uint64) {
+	question := &proto.VoteRequest{Header: t.Header(id, incarnation), Term: t.Term() + 1, PreVote: true, Address: t.Settings().Address}
+	if question.Fingerprint == [16]byte{} { // it was invited, and has heard no more
+		question.Fingerprint = t.Learned().AskedBy
+	}
+	t.Ask(id, question, 0)
+}
+
+// noteReportedLeader records the leader that a voter follows. If the log does not know the leader as a voter, it gets no pre-vote request.
+// This node then pings it, so that the leader learns where this node listens, or dismisses it.
+func (p *Peers) noteReportedLeader(t *part.Turn, from proto.NodeID, r *proto.VoteResponse) {
+	if r.Leader == "" || r.LeaderAddress == "" || t.Leader() != "" {
+		return
+	}
+	if _, known := t.Configuration().Member(r.Leader); known {
+		p.book.RecordAdvertised(r.Leader, r.LeaderAddress)
+	} else {
+		p.book.RecordNewLeader(r.Leader, r.LeaderAddress)
+	}
+	p.reportedLeader = r.Leader
+	if r.Leader != from && !t.Configuration().Votes(r.Leader) {
+		ping(t, r.Leader, 0)
+	}
+}
+
+// NoteVoteFailed tries the next address. It pings a leader that has refused the request because the log of this node names its earlier
+// incarnation. That would otherwise never get to answer with a dismissal.
+func (p *Peers) NoteVoteFailed(t *part.Turn, e *core.ResponseReceived) {
+	p.book.RecordResult(e.From, e.Err, 1)
+	if e.From == p.reportedLeader && t.Leader() == "" && errors.Is(e.Err, proto.ErrOtherDisk) {
+		p.reportedLeader = ""
+		ping(t, e.From, 0)
+	}
+}
+
+// NoteLeaderOfLostDisk records a leader that addresses an empty node by its lost incarnation. The node asks that leader to add
+// it, because Config.Peers may name no other member. A node without peers heeds only a request that lists it, and has its cluster name.
+func (p *Peers) NoteLeaderOfLostDisk(t *part.Turn, h proto.Header, address string, isInvitation bool) {
+	mayAsk := len(p.settings.Peers) > 0 || isInvitation
+	if mayAsk && t.Configuration().Index == 0 && (t.IsNew() || h.Fingerprint == t.Settings().Fingerprint) {
+		p.book.RecordNewLeader(h.From, address)
+		p.book.RecordAdvertised(h.From, address) // in case it is in Peers with another address
+	}
+}
+
+// inquiryTimeouts is how many election timeouts pass between two inquiries.
+const inquiryTimeouts = 2
+
+// inquire asks for a dismissal in place of a node that asks for no pre-votes, because its log does not name it.
+func (p *Peers) inquire(t *part.Turn) {
+	if t.Leader() != "" || !t.MayBeUnwanted() {
+		p.inquireAt = 0
+		return
+	}
+	if p.inquireAt > 0 && t.Now < p.inquireAt {
+		return
+	}
+	if p.inquireAt > 0 || t.HasLeaderContact() { // otherwise the inviter is about to send its first heartbeat
+		asked := part.Without(t.Configuration().Incoming, t.ID())
+		if inviter := t.Inviter(); inviter.ID != "" {
+			p.book.RecordNewLeader(inviter.ID, inviter.Address)
+			asked = append(part.Without(asked, inviter.ID), inviter.ID)
+		}
+		for _, id := range asked {
+			ping(t, id, 0)
+		}
+	}
+	p.inquireAt = t.Now + inquiryTimeouts*t.ElectionTimeout()
+}

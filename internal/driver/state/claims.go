@@ -1,0 +1,105 @@
+package state
+
+import (
+	"math"
+	"slices"
+
+	"github.com/raft/raft/internal/driver/part"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// How far the log is compacted: up to what a snapshot or a sync covers, unless a claim keeps earlier entries. Whoever wants
+// entries kept states a [part.Claim], and knows nothing of the others or of disk space.
+
+const everything = proto.Index(math.MaxUint64)
+
+// yielding says how far the claims of each kind give way. The entries up to these indexes may go, whatever a claim asks for.
+type yielding struct {
+	convenience, precaution proto.Index
+
+	applied  part.Mark
+	sizes    part.Sizes
+	pressure part.Pressure
+}
+
+// allows returns up to which entry the claims let the log be compacted.
+func (y yielding) allows(claims ...part.Claim) proto.Index {
+	upTo := everything
+	for _, c := range claims {
+		upTo = min(upTo, max(c.After, y.of(c)))
+	}
+	return upTo
+}
+
+func (y yielding) of(c part.Claim) proto.Index {
+	switch p := y.pressure; {
+	case c.Kind == part.Convenience:
+		return y.convenience
+	case c.Kind == part.Necessity && p.EndsNecessities:
+		return everything
+	case c.Kind == part.Necessity:
+		return y.sizes.Within(y.applied, c.Bytes)
+	case c.Kind == part.Promise && !p.IsScarce:
+		return 0
+	case c.Kind == part.Promise && c.After < y.sizes.After && uint64(p.LogBytes) > p.Spare: // the bound does not know those entries
+		return everything
+	default:
+		return y.precaution
+	}
+}
+
+// utmost returns how far claims yield at the most, under the present pressure.
+func (o *Owner) utmost(f Facts) yielding {
+	return yielding{everything, everything, part.Mark{Index: f.Applied, Bytes: o.sizes.Total}, o.sizes, f.Pressure}
+}
+
+// yieldingAt returns how far they yield now, if the log may be compacted up to a mark. A full node waits a moment for followers in
+// contact, because they would need a snapshot otherwise. One that withholds its state can give them only entries.
+func (o *Owner) yieldingAt(f Facts, covered part.Mark) yielding {
+	y, p, usual := o.utmost(f), f.Pressure, uint64(o.settings.SnapshotBytes)
+	y.precaution = o.sizes.Within(covered, min(4*max(usual, o.size), p.Spare))
+	switch {
+	case !p.IsFull && p.IsLong, f.WithholdsState() && p.ExceedsShare: // no claim may keep more than half of a log that is too long
+		y.precaution = max(y.precaution, (f.Log().FirstKept()+covered.Index)/2)
+	case !p.IsFull:
+		y.convenience = o.sizes.Within(covered, min(usual, p.Spare/2))
+	case p.HasWaited && !f.WithholdsState():
+		y.precaution = covered.Index
+	}
+	return y
+}
+
+// ownClaims returns those for followers that may turn up: the trailing entries, and all that can stand in for a withheld snapshot.
+// A caller that has asked for a snapshot wants those gone.
+func (o *Owner) ownClaims(f Facts, covered proto.Index) []part.Claim {
+	claims := []part.Claim{{After: covered - min(covered, proto.Index(o.settings.TrailingEntries)), Kind: part.Convenience}}
+	if f.WithholdsState() && covered > o.requested {
+		claims = append(claims, part.Claim{Kind: part.Precaution})
+	}
+	return claims
+}
+
+// Trim returns up to which entry the log is to be compacted, because what is durable covers a mark. No claim keeps entries that
+// contradict an accepted state.
+func (o *Owner) Trim(f Facts, covered part.Mark) proto.Index {
+	y := o.yieldingAt(f, covered)
+	upTo := min(covered.Index, y.allows(f.Claims...), y.allows(o.ownClaims(f, covered.Index)...))
+	if accepted := f.Learned().AcceptedAt; accepted <= covered.Index {
+		upTo = max(upTo, accepted)
+	}
+	gone := max(f.Log().Compacted().Index, upTo)
+	o.sizes.Marks = slices.DeleteFunc(o.sizes.Marks, func(m part.Mark) bool { return m.Index <= gone })
+	return upTo
+}
+
+// Covered returns up to where the log may be compacted without a further snapshot or sync, and whether it reaches back further.
+func (o *Owner) Covered(t *part.Turn) (at part.Mark, isKept bool) {
+	at = o.sizes.At(min(max(o.covered, t.Snapshot().Index), t.Finished()))
+	return at, at.Index > t.Log().Compacted().Index && !o.isAhead(t)
+}
+
+// isCoveredClaimed reports whether a further snapshot or sync would free nothing.
+func (o *Owner) isCoveredClaimed(f Facts) bool {
+	covered, _ := o.Covered(f.Turn)
+	return covered.Index >= o.utmost(f).allows(f.Claims...)
+}
