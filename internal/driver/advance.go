@@ -34,7 +34,8 @@ func (d *Driver) learn(events []core.Event) {
 	if t.IsWitness() { // its entries count as applied once they are committed
 		t.Applied = t.Commit()
 		d.witness.FollowOwn(t)
-		if d.core.CompactLog(t.Commit()); d.witness.ForgetOwn(t) {
+		d.core.CompactLog(t.Commit())
+		if d.witness.ForgetOwn(t) {
 			d.room.FoundSpace(t.Now)
 		}
 	}

@@ -92,7 +92,8 @@ func (d *Driver) noteWritten(e state.Written) {
 			d.damage.NoteDropped(t, e.ID.Index, d.core.NoteChange()) // the storage removes files when it writes, even if the log was this short already
 		}
 	case state.ForRebuild:
-		if d.room.FilesChanged(); rebuilt != nil && e.Err == nil {
+		d.room.FilesChanged()
+		if rebuilt != nil && e.Err == nil {
 			d.step(core.Rebuilt{SnapshotMetadata: *rebuilt})
 			if t.ResumesLeading() {
 				t.HoldsCalls = true

@@ -75,7 +75,8 @@ func (d *Driver) endStep(before *beforeStep) {
 	case t.Leads() != before.wasLeader:
 		d.beginTenure(before.commit)
 	case t.Leads():
-		if followPeers(t); t.Commit() > before.commit {
+		followPeers(t)
+		if t.Commit() > before.commit {
 			d.pace.NoteCommit(t)
 		}
 	}

@@ -65,7 +65,8 @@ func (d *Driver) advanceRetention() {
 		if record == nil {
 			return
 		}
-		if d.core.RecordRetention(*record); hadOne {
+		d.core.RecordRetention(*record)
+		if hadOne {
 			d.trimCovered()
 		}
 	}

@@ -48,14 +48,16 @@ func noteFailure(t *part.Turn, to proto.NodeID, term proto.Term) {
 const shortageTimeouts = 10
 
 func noteFullness(t *part.Turn, p *part.Follower, isFull bool) {
-	if p.IsFull = isFull; isFull {
+	p.IsFull = isFull
+	if isFull {
 		p.ShortUntil = t.Now + shortageTimeouts*t.ElectionTimeout()
 	}
 }
 
 // noteAck takes back what a follower has no space for. It is offered again with the next heartbeat.
 func (d *Driver) noteAck(p *part.Follower, lacksSpace bool) {
-	if p.PausedUntil = 0; lacksSpace {
+	p.PausedUntil = 0
+	if lacksSpace {
 		noteFullness(&d.turn, p, true)
 		p.RestoreRoom, p.PausedUntil = min(p.RestoreRoom, 1), d.turn.Now+d.turn.HeartbeatInterval()
 		d.step(core.EntriesDeclined{By: p.ID()})
@@ -83,7 +85,8 @@ func followTransfer(t *part.Turn, p *part.Follower) {
 // advanceCatchUp decides about the snapshot of a follower, after a batch of steps.
 func (d *Driver) advanceCatchUp(p *part.Follower) {
 	t := &d.turn
-	if followTransfer(t, p); p.Transfer() != nil {
+	followTransfer(t, p)
+	if p.Transfer() != nil {
 		ends, givesWay := catchup.Yields(t, p, d.state.EndsStream(d.stateFacts()))
 		if ends {
 			d.step(core.TransferAbandoned{To: p.ID(), RetryAt: t.Now + t.ElectionTimeout()})

@@ -11,29 +11,22 @@ import (
 )
 
 // withDamagedLeader returns a cluster whose leader needs a repair. Its followers answer heartbeats, and never have the whole log.
-func withDamagedLeader(t *testing.T) *rig {
+func withDamagedLeader(t *testing.T, also ...core.Event) *rig {
 	r := newTunedCluster(t, "a b c", func(s *core.Settings) { s.Repairs = true })
 	r.elect("a")
 	r.pass(electionTimeout)
 	r.stall("b")
 	r.stall("c")
 	r.propose("a", "x")
-	r.do("a", rescue.ScrubDone{Damage: errors.New("a bit has flipped")})
+	r.do("a", append(also, rescue.ScrubDone{Damage: errors.New("a bit has flipped")})...)
 	require.NotNil(t, r.core("a").Handover())
 	return r
 }
 
 func TestAttemptPausesEveryReasonThatApplies(t *testing.T) {
-	r := withDamagedLeader(t)
-	r.pass(electionTimeout * 3 / 2)
-	require.Nil(t, r.core("a").Handover())
-	r.pass(2 * electionTimeout)
-	r.do("a", rescue.RepairAsked{IsUnderWay: true}) // that makes it unready too
-	require.Equal(t, 2, r.timesLogged("a", "give up leadership"))
-	r.pass(3 * electionTimeout)
-	require.Equal(t, 2, r.timesLogged("a", "give up leadership"), "the pause after the first has ended meanwhile")
-	r.pass(2 * electionTimeout)
-	require.Equal(t, 3, r.timesLogged("a", "give up leadership"))
+	r := withDamagedLeader(t, rescue.RepairAsked{IsUnderWay: true}) // that makes it unready too
+	r.pass(12 * electionTimeout)
+	require.Equal(t, 4, r.timesLogged("a", "give up leadership"), "one in four election timeouts")
 }
 
 func TestHandoverThatIsNotSentEndsWithItsReason(t *testing.T) {

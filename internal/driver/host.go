@@ -78,7 +78,8 @@ func (d *Driver) catchUpWithPulses() {
 			p.MayHaveRestarted = true
 		case pulses.HasAgreed:
 			d.step(core.FollowerHeard{ID: p.ID(), At: pulses.HeardAt})
-			if p.Slack = t.Links().Period; t.Now >= pulses.HeardAt+t.ElectionTimeout() { // a link outlasts such silence only if this process was paused
+			p.Slack = t.Links().Period
+			if t.Now >= pulses.HeardAt+t.ElectionTimeout() { // a link outlasts such silence only if this process was paused
 				p.ExcusedUntil = t.Now
 			}
 		case pulses.WasUnasked:

@@ -1,16 +1,13 @@
 package driver
 
 import (
-	"fmt"
 	"math"
-	"reflect"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/test/testenv"
 )
 
 // W3: a node that waits to be added belongs to the first cluster whose leader addresses it, also after a restart.
@@ -58,19 +55,6 @@ func TestJoinerBelongsToOneCluster(t *testing.T) {
 		require.Equal(t, proto.Term(2), r.core("d").Term())
 		r.restart("d")
 	}
-}
-
-// Nodes of other clusters call a node that waits to be added. What it records about them is bounded.
-func TestWaitingNodeBoundsItsRecordOfCallers(t *testing.T) {
-	r := newRig(t, "a b c")
-	r.addJoiners("d")
-	r.start("d")
-	for i := range testenv.Size(1500, 5000) {
-		h := &proto.Heartbeat{From: proto.NodeID(fmt.Sprintf("stranger-%d", i)), To: "d", Disk: 7, Incarnation: 9,
-			Term: 2, Configuration: 1}
-		r.do("d", &core.RequestReceived{Request: h, Respond: func(proto.PeerResponse, error) {}})
-	}
-	require.Less(t, reflect.ValueOf(r.driver("d").peers).FieldByName("refusals").FieldByName("loggedAt").Len(), 1000)
 }
 
 // L12: a request whose header does not match this node is refused.

@@ -262,7 +262,8 @@ func (d *Driver) receiveResponse(e *core.ResponseReceived) {
 	if p != nil {
 		answered = p.Answered()
 		if ack, ok := e.Response.(*proto.AppendResponse); ok && ack.Success {
-			if d.pace.TimeAck(t, p, ack.Match); ack.Match > p.Match() {
+			d.pace.TimeAck(t, p, ack.Match)
+			if ack.Match > p.Match() {
 				p.AdvancedAt = t.Now
 			}
 		}

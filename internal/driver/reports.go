@@ -32,7 +32,8 @@ func (d *Driver) writeReports() {
 			answer.Handicap, answer.DiskFull, answer.Room, answer.RestoreRoom = uint8(t.Penalty), d.room.IsFull(), d.room.Stated(), d.room.StatedForRestore()
 			answer.SaveWait, answer.ApplyWait = uint64(d.lag.SaveWait(t.Now)), uint64(d.lag.ApplyWait(t.Now))
 			answer.TakesStreams, answer.LacksState = true, d.state.RestoresByItself(t)
-			if d.peers.Report(t, answer); t.IsWitness() {
+			d.peers.Report(t, answer)
+			if t.IsWitness() {
 				d.witnessRoom().Write(answer)
 			}
 		}

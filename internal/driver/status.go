@@ -65,7 +65,6 @@ func (d *Driver) explain(s *proto.Status, shortage error) {
 		s.Addf(proto.CauseNotVoting, "it is meant to vote, and is not a voter yet")
 	}
 	d.room.Explain(d.spaceFacts(), s)
-	d.witness.Explain(t, s, int64(d.settings.MaxUnappliedBytes), d.room.Refuses())
 	if t.IsInstalling() {
 		s.Addf(proto.CauseRestoring, "a snapshot is replacing the log")
 	}
@@ -73,6 +72,7 @@ func (d *Driver) explain(s *proto.Status, shortage error) {
 		s.Addf(proto.CauseRestoring, "the state machine is checking a backup")
 	}
 	d.state.Explain(t, s)
+	d.witness.Explain(t, s, int64(d.settings.MaxUnappliedBytes), d.room.Refuses())
 	d.peers.Explain(t, s)
 	d.comparison.Explain(t, s)
 }

@@ -91,7 +91,8 @@ func (l *Leadership) NoteLeader(t *part.Turn) {
 
 // NoteHandover records that the leader hands over. Only its successor is told whether it has failed.
 func (l *Leadership) NoteHandover(t *part.Turn, leader proto.NodeID, hasFailed bool) {
-	if l.followed = ""; hasFailed {
+	l.followed = ""
+	if hasFailed {
 		l.record.Add(t.Now, leader, fitness.Major, t.ElectionTimeout())
 	}
 }

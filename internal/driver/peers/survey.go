@@ -117,7 +117,8 @@ func (p *Peers) NoteRefusing(t *part.Turn, from proto.NodeID, err error) {
 // NoteOtherClusters records an OtherClustersFound.
 func (p *Peers) NoteOtherClusters(t *part.Turn, hosts []proto.NodeID) {
 	isNews := len(p.survey.byHost) == 0 && len(hosts) > 0
-	if p.survey.byHost = hosts; isNews {
+	p.survey.byHost = hosts
+	if isNews {
 		t.Warn("found another cluster", "", "%s", p.survey.finding())
 	}
 }

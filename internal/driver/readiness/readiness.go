@@ -105,20 +105,20 @@ func wasElectedBehind(t *part.Turn) bool {
 
 // Explain adds the reasons why the node is not ready to a status.
 func (l *Lag) Explain(f Facts, s *proto.Status) {
-	p := position(f)
-	s.LeaderCommitIndex = l.backlog.LeaderCommit(p)
-	stall := l.backlog.Stall(f.Now, p)
-	p.Applied = s.AppliedIndex
-	if l.backlog.IsCatchingUp(p) {
+	at := position(f)
+	s.LeaderCommitIndex = l.backlog.LeaderCommit(at)
+	stall := l.backlog.Stall(f.Now, at)
+	at.Applied = s.AppliedIndex
+	if l.backlog.IsCatchingUp(at) {
 		s.Addf(proto.CauseCatchingUp, "it is catching up after its start")
 	}
 	if stall > 0 {
 		s.Addf(proto.CauseApplyStalled, "entry %d is committed, and nothing has been applied for %v", f.Applied+1, stall.Round(time.Second))
 	}
-	if l.backlog.IsLogStuck(f.Now, p) && !p.IsRestoring {
-		s.Addf(proto.CauseLogBehind, "its log ends at entry %d, its leader has committed entry %d, and no entries arrive", p.Last, l.backlog.Reachable(p))
+	if l.backlog.IsLogStuck(f.Now, at) && !at.IsRestoring {
+		s.Addf(proto.CauseLogBehind, "its log ends at entry %d, its leader has committed entry %d, and no entries arrive", at.Last, l.backlog.Reachable(at))
 	}
-	if s.Leader != "" && l.awaitsFirstCommit(f.Turn) && f.Now >= l.uncommittedSince+p.ElectionTimeout {
+	if s.Leader != "" && l.awaitsFirstCommit(f.Turn) && f.Now >= l.uncommittedSince+at.ElectionTimeout {
 		s.Addf(proto.CauseNoCommit, "its leader has committed no entry of term %d, so reads wait", s.Term)
 	}
 }

@@ -28,7 +28,7 @@ type Settings struct {
 	ReturnsAs  proto.MemberRole // if not 0, it replaces a damaged disk
 }
 
-// Facts are what a [View] depends on. Procedures ask before a turn, and so at a later time than that of the last one.
+// Facts are what a [MembershipView] depends on. Procedures ask before a turn, and so at a later time than that of the last one.
 type Facts struct {
 	*part.Turn
 	At          time.Duration

@@ -165,7 +165,7 @@ func (o *Owner) AddNeed(n *part.Need) {
 
 // Explain adds the snapshots, and what is wrong with them, to a status.
 func (o *Owner) Explain(t *part.Turn, s *proto.Status) {
-	s.SnapshotIndex, s.SnapshotBytes = max(s.SnapshotIndex, t.Snapshot().Index, o.durable.lastRemoved), o.size
+	s.SnapshotIndex, s.SnapshotBytes = max(t.Snapshot().Index, o.durable.lastRemoved), o.size
 	if index := o.restore.index; index > 0 {
 		s.Addf(proto.CauseRestoring, "the state machine is restoring the snapshot of entry %d", index)
 	} else if o.restore.isPartial {

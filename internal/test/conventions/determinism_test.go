@@ -27,8 +27,8 @@ func TestLibraryNeverSleeps(t *testing.T) {
 // or logger can be reached from them.
 func TestCoreIsPure(t *testing.T) {
 	forbidden := []string{"context", "crypto/rand", "io", "net", "os", "sync", "sync/atomic", "go.uber.org/zap"}
-	for _, s := range append(sources(t, "internal/proto", "internal/core", "internal/driver", "internal/core/raftlog", "internal/procedure",
-		"internal/driver/addresses", "internal/driver/compare", "internal/driver/fitness", "internal/driver/sleep", "internal/driver/space"), parseFile(t, "internal/replica/sessions.go")) {
+	for _, s := range append(sources(t, "internal/proto", "internal/core", "internal/core/raftlog", "internal/procedure",
+		"internal/driver", "internal/driver/*", "internal/driver/*/*"), parseFile(t, "internal/replica/sessions.go")) {
 		for _, path := range s.imports() {
 			isSignature := s.name == "internal/proto/snapshot.go" && (path == "context" || path == "io") // of SnapshotView
 			assert.True(t, isSignature || !slices.Contains(forbidden, path), "%s imports %s", s.name, path)

@@ -22,17 +22,13 @@ var mayImport = map[string]string{
 	"reach":     "proto",
 	"pulse":     "proto",
 	"stepped":   "replica procedure core store proto vfs wal driver",
-	"replica":   "procedure core store proto backup budget guard meter prefetch quarantine session snapshot vfs wal wire driver feed finding",
+	"replica":   "procedure core store proto backup budget guard meter prefetch quarantine session snapshot vfs wal wire driver finding",
 	"recovery":  "host core store proto backup quarantine snapshot vfs wal crc32c textfile finding",
 	"procedure": "core proto driver fitness",
-	"driver":    "core raftlog prefetch proto quorum crc32c reach addresses compare fitness sleep space witness feed finding",
-	"feed":      "proto",
-	"witness":   "raftlog proto",
-	"space":     "core raftlog proto",
+	"driver":    "core raftlog prefetch proto fitness finding",
+	"part":      "core fitness proto reach",
 	"fitness":   "proto",
-	"compare":   "proto quorum",
 	"addresses": "proto",
-	"sleep":     "core proto",
 	"core":      "proto prefetch quorum wire raftlog",
 	"raftlog":   "proto crc32c",
 	"store":     "proto backup guard snapshot vfs wal wire",
@@ -62,6 +58,9 @@ var mayImport = map[string]string{
 	"testhosts": "raft vfs",
 }
 
+// usersOfParts may also import the parts of the driver, for their events and results.
+var usersOfParts = []string{"driver", "procedure", "replica", "host", "overview", "stepped"}
+
 func shortName(dir string) string {
 	return path.Base(path.Join(modulePath, dir))
 }
@@ -77,7 +76,8 @@ func TestImportsFollowTheTable(t *testing.T) {
 		for _, imported := range parseFile(t, name).imports() {
 			dir, isOurs := strings.CutPrefix(imported, modulePath)
 			switch to := shortName(dir); {
-			case !isOurs:
+			case !isOurs, isPart(path.Dir(name)): // see TestNoPartKnowsAnother
+			case (isPart(dir[min(1, len(dir)):]) || to == "part") && slices.Contains(usersOfParts, from):
 			case strings.HasPrefix(name, "examples/"):
 				assert.NotContains(t, dir, "/internal/", name)
 			default:
