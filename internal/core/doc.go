@@ -16,7 +16,8 @@
 //
 // docs/internals/departures.md explains what goes beyond it:
 //
-//   - message_checks.go: which incarnations and clusters count. old_data.go: what earlier releases have stored.
+//   - message_checks.go, response_checks.go: which incarnations and clusters count. classify has all verdicts on a request.
+//   - candidacy.go: who campaigns. lost_elections.go: why an election was not won. old_data.go: what earlier releases have stored.
 //   - bootstrap.go, consent.go, seen_clusters.go, copy_detection.go, recovery.go: how a cluster gets and keeps its identity.
 //   - failover.go: an election before the timeout, once the leader's process has ended.
 //   - restore.go, divergence.go: the barriers around a restored state, and around one that differs.

@@ -1,59 +1,24 @@
 package core
 
 import (
-	"errors"
-	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// campaign follows the end of the election wait (§3.4). It starts a pre-election (§9.6), or an election at once if there is
-// nobody to ask. The node forgets its leader even if it does not campaign.
+// An election (§3.4), with its pre-election (§9.6). candidacy.go has what may keep a node out of one.
+
+// campaign follows the end of the election wait. The node forgets its leader even if it does not campaign. It needs no pre-election if
+// there is nobody to ask, or in the first term, which has no leader to depose.
 func (c *Core) campaign(now time.Duration) {
 	hadLeader := c.leader != ""
 	c.leader, c.leaderAddress = "", ""
 	switch {
-	case !c.MayLead():
-		c.waitWithoutVote(now)
-	case c.obstacle() != "":
-		c.restartTimer(now, usualWait)
-		c.Info("do not campaign", "", "the election timeout has passed, but %s", c.obstacle())
-	case c.SoleVoter():
-		c.startElection(now)
-	case hadLeader && c.conditions.Reluctance > 0: // only once, since it has forgotten that leader by the next time
-		c.restartTimer(now, reluctantWait)
-		c.Info("let others campaign first", "", "the election timeout has passed, but this node could not serve at once")
-	case !c.claimElection(): // it stays due, see Conditions.IsPostponed
-	case c.timer.isFirstTurn && c.currentTerm == BootstrapTerm: // a campaign for the first term deposes no leader
+	case !c.mayCampaign(now, hadLeader):
+	case c.SoleVoter() || c.timer.isFirstTurn && c.currentTerm == BootstrapTerm:
 		c.startElection(now)
 	default:
 		c.startPreElection(now)
-	}
-}
-
-// obstacle returns why a voter cannot campaign at present, or "".
-func (c *Core) obstacle() string {
-	if c.conditions.Obstacle == "" && c.IsInstalling() {
-		return "a snapshot is replacing the log"
-	}
-	return c.conditions.Obstacle
-}
-
-// waitWithoutVote is [Core.campaign] for a node that may not lead. One that was removed stops. A learner may have moved, so it
-// asks for pre-votes only to tell the others its address.
-func (c *Core) waitWithoutVote(now time.Duration) {
-	c.becomeFollower(now, c.currentTerm, "") // it may have campaigned in the place of a candidate
-	switch {
-	case c.removed && c.ending == nil && !c.settings.Join:
-		_ = c.Fail(c.removedError())
-	case !c.Counts(c.configuration):
-		c.restartTimer(now, usualWait)
-	case c.claimElection():
-		c.restartTimer(now, usualWait)
-		c.askForVotes(proto.VoteRequest{Term: c.currentTerm + 1, PreVote: true}, promise{})
 	}
 }
 
@@ -68,39 +33,6 @@ func (c *Core) startPreElection(now time.Duration) {
 	c.becomePreCandidate()
 	c.restartTimer(now, usualWait)
 	c.askForVotes(proto.VoteRequest{Term: c.currentTerm + 1, PreVote: true}, promise{})
-}
-
-// campaignInstead starts a pre-election on a node that would not campaign by itself, and has refused a candidate for
-// its log. The candidate takes this node for a voter, so it may be unable to win without it. This node asks the voters
-// of its own configuration, does not count itself, and hands over once it has committed an entry (§4.2.2).
-//
-// It does not wait for its turn, because the candidate has had one.
-//
-// Each such refusal passes the election to a more up-to-date log, so the chain ends with a winner. That needs a majority
-// of the last committed configuration, and of each later one that is in force on a connected node.
-func (c *Core) campaignInstead(now time.Duration, candidate proto.NodeID) {
-	isOtherIncarnation := c.isMember(c.settings.ID, nil) && !c.Counts(c.configuration)
-	if c.role != proto.Follower || c.MayLead() || isOtherIncarnation || c.ending != nil || c.conditions.Obstacle != "" {
-		return
-	}
-	c.Info("ask for pre-votes", candidate, "it needs the vote of this node, which is not a voter but has a more up-to-date log")
-	c.becomePreCandidate()
-	c.restartTimer(now, usualWait)
-	c.postponeStop(now)
-	c.askForVotes(proto.VoteRequest{Term: c.currentTerm + 1, PreVote: true}, promise{})
-}
-
-// IsAboutToLead reports whether this node is the only voter, and only waits for the end of its quiet period or for
-// its own vote, or whether it resumes leading after a restore.
-func (c *State) IsAboutToLead(now time.Duration) bool {
-	return c.leader == "" && (c.SoleVoter() || now < c.resumption.until) && c.ending == nil
-}
-
-// MayLead reports whether this node is a voter, or was one until a change that is not known to be
-// committed. In the second case its log may be the longest, so that no other node can win (§4.2.2).
-// It then does not count its own vote, and leads only until the change ends.
-func (c *State) MayLead() bool {
-	return c.mayLeadIn(c.configuration) || c.mayLeadIn(c.ConfigurationAt(c.commitIndex))
 }
 
 // startElection campaigns in the next term. The requests are sent once the new term, the node's own
@@ -283,67 +215,21 @@ func (c *Core) isOfThisElection(asked *proto.VoteRequest) bool {
 	return c.role == proto.Candidate && asked.Term == c.currentTerm
 }
 
-// lostBallot returns the ballot of a voter that did not answer, or that rejected the request
-// without looking at it.
-func lostBallot(err error) ballot {
-	if refusal, ok := proto.AsRemoteError(err); ok {
-		return ballot{reason: proto.RemoteText(refusal), isOther: errors.Is(refusal, proto.ErrOtherDisk)}
-	}
-	return ballot{lost: true, reason: proto.ErrorText(err)}
-}
-
-// IncarnationClaimed reports that a node with this id and incarnation has asked to join while no leader is known.
-type IncarnationClaimed struct {
-	ID          proto.NodeID
-	Incarnation uint64
-}
-
-// handleIncarnationClaimed records a member that has returned with another incarnation. Vote requests do not find
-// that out if its address has changed too.
-func (c *Core) handleIncarnationClaimed(e IncarnationClaimed) {
-	if proto.IncarnationsDiffer(c.configuration.Incarnation(e.ID), e.Incarnation) && !slices.Contains(c.claimed, e.ID) {
-		c.claimed = append(c.claimed, e.ID)
-	}
-}
-
-// checkDeadlock warns once if so many voters have lost their disks that the others can never elect a leader.
-func (c *Core) checkDeadlock() {
-	var lost []proto.NodeID
-	for _, id := range proto.SortedKeys(c.ballots) {
-		b := c.ballots[id]
-		isElsewhere := b.incarnation == 0 && slices.Contains(c.claimed, id) // and the named incarnation has not answered
-		if (b.isOther || isElsewhere) && c.configuration.Incarnation(id) != proto.AnyInitialMember {
-			lost = append(lost, id)
-		}
-	}
-	if c.deadlock != "" || HasMajorityWithout(c.configuration, lost, 0) {
-		return
-	}
-	c.deadlock = fmt.Sprintf("no majority is left, because these voters have lost their data: %v. Bring their data back, or recover the cluster with RecoverCluster. If they form a working cluster without %s, it was removed",
-		lost, c.settings.ID)
-	c.Warn("cannot elect a leader", "", "%s", c.deadlock)
-}
-
 // countVotes takes the next step once a majority has granted its votes.
 func (c *Core) countVotes(now time.Duration) {
-	if c.configuration.QuorumValue(func(id proto.NodeID) uint64 { return proto.BoolToUint(c.hasVoteOf(id)) }) == 0 {
-		return
-	}
-	if c.mustRebuildFirst(now) {
-		return
-	}
-	if c.role == proto.PreCandidate {
-		if !c.givesWay(now) {
-			c.startElection(now)
+	hasMajority := c.configuration.QuorumValue(func(id proto.NodeID) uint64 { return proto.BoolToUint(c.hasVoteOf(id)) }) == 1
+	switch {
+	case !hasMajority || !c.mayTakeOffice(now):
+	case c.role == proto.PreCandidate:
+		c.startElection(now)
+	default:
+		granted := 0
+		for _, m := range c.configuration.Members {
+			granted += int(proto.BoolToUint(c.configuration.Votes(m.ID) && c.hasVoteOf(m.ID)))
 		}
-		return
+		c.Info("become leader", "", "%d of %d voters granted their vote", granted, c.configuration.Voters())
+		c.becomeLeader(now)
 	}
-	granted := 0
-	for _, m := range c.configuration.Members {
-		granted += int(proto.BoolToUint(c.configuration.Votes(m.ID) && c.hasVoteOf(m.ID)))
-	}
-	c.Info("become leader", "", "%d of %d voters granted their vote", granted, c.configuration.Voters())
-	c.becomeLeader(now)
 }
 
 // HasAllBallots reports whether all other voters have answered, or have failed to.
@@ -356,32 +242,4 @@ func (c *Core) hasVoteOf(id proto.NodeID) bool {
 		return c.Counts(c.configuration) && (c.role == proto.PreCandidate || c.candidacy <= c.durableChange)
 	}
 	return c.ballots[id].granted
-}
-
-// aboutThisNode turns a reason that was written about a peer into one about this node.
-var aboutThisNode = strings.NewReplacer("its ", "this node's ", "it ", "this node ")
-
-// DescribeRefusal describes a refusal in words. "It" is the peer that refused.
-func DescribeRefusal(r proto.VoteRefusal, leader proto.NodeID) string {
-	switch r {
-	case proto.RefusalNone:
-		return "no reason given"
-	case proto.RefusalStaleTerm:
-		return "it is in a later term"
-	case proto.RefusalHasLeader:
-		if leader == "" {
-			return "it heard from a leader not long ago"
-		}
-		return fmt.Sprintf("it hears from a leader, %s", leader)
-	case proto.RefusalVoted:
-		return "it voted for another candidate"
-	case proto.RefusalLongerLog:
-		return "its log is more up-to-date"
-	case proto.RefusalRestarted:
-		return "it restarted less than an election timeout ago"
-	case proto.RefusalInstalling:
-		return "a snapshot is replacing its log"
-	default:
-		return fmt.Sprintf("reason %d", r)
-	}
 }

@@ -10,9 +10,8 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// Which messages a node accepts. A request names the incarnation and the bootstrap that it is meant for,
-// and a response names the incarnation that sent it. The sender of a request need not be a member, because
-// terms and logs decide what the request achieves (thesis §4.1).
+// Which requests a node accepts. A request names the incarnation and the bootstrap that it is meant for. Its sender need not be a
+// member, because terms and logs decide what the request achieves (thesis §4.1).
 
 // ReceiveRequest handles a request if it is meant for this node and its incarnation. Otherwise it returns why not, and leaves the
 // answer to its caller. So it does with the forwarded calls that it accepts, except those of a bootstrap.
@@ -28,57 +27,104 @@ func (c *Core) ReceiveRequest(now time.Duration, e *RequestReceived) (response p
 		c.handleFoundCall(now, call, e.Respond)
 		return nil, nil
 	}
-	if err := c.checkRequest(now, e); err != nil || isCall {
+	if err := c.checkRequest(now, e.Request); err != nil || isCall {
 		return nil, err
 	}
 	return c.handleRequest(now, e), nil
 }
 
-// headerOf returns the header of a request, with what the request means where it states nothing.
-func (c *Core) headerOf(request proto.PeerRequest) proto.Header {
-	h := proto.HeaderOf(request)
-	if call, ok := request.(*proto.ForwardRequest); ok && call.Kind == proto.ForwardJoin && h.Fingerprint == [16]byte{} {
-		h.Fingerprint = c.settings.Fingerprint // it belongs to no cluster yet
-	}
-	return h
+// envelope is what a request says about its two ends.
+type envelope struct {
+	proto.Header // with what the request means where it states nothing
+	request      proto.PeerRequest
+	beat         *proto.Heartbeat // if it is one
+	invalid      error            // why it is malformed
 }
 
-// checkRequest returns an error unless a request is meant for this node and its incarnation. The node draws
-// its conclusions if the request shows that its cluster has gone on without this incarnation.
-func (c *Core) checkRequest(now time.Duration, e *RequestReceived) error {
-	h, invalid := c.headerOf(e.Request), proto.CheckRequest(e.Request)
-	beat, isBeat := e.Request.(*proto.Heartbeat)
-	if (isBeat || carriesLog(e.Request)) && h.Fingerprint == [16]byte{} && c.IsNew() {
-		invalid = fmt.Errorf("%w: the request of leader %s has no fingerprint", proto.ErrInvalidMessage, h.From)
+func (c *State) envelopeOf(request proto.PeerRequest) envelope {
+	v := envelope{Header: proto.HeaderOf(request), request: request, invalid: proto.CheckRequest(request)}
+	v.beat, _ = request.(*proto.Heartbeat)
+	switch call, isCall := request.(*proto.ForwardRequest); {
+	case v.Fingerprint != [16]byte{}:
+	case isCall && call.Kind == proto.ForwardJoin: // it belongs to no cluster yet
+		v.Fingerprint = c.settings.Fingerprint
+	case (v.beat != nil || carriesLog(request)) && c.IsNew():
+		v.invalid = fmt.Errorf("%w: the request of leader %s has no fingerprint", proto.ErrInvalidMessage, v.From)
 	}
-	if invalid == nil && proto.GroupID(h.Group) == c.settings.Group {
-		c.joinCluster(now, h, e.Request)
-		c.abandonBootstrap(h, membersIn(e.Request))
+	return v
+}
+
+// checkRequest returns an error unless a request is meant for this node and its incarnation. A node that has no place in a cluster yet
+// may get one from the request first. One that the cluster has gone on without draws its conclusions.
+func (c *Core) checkRequest(now time.Duration, request proto.PeerRequest) error {
+	v := c.envelopeOf(request)
+	if v.invalid == nil && proto.GroupID(v.Group) == c.settings.Group {
+		c.joinCluster(now, v.Header, request)
+		c.abandonBootstrap(v.Header, membersIn(request))
 	}
-	err := c.checkHeader(h)
-	if err == nil {
-		err = cmp.Or(invalid, c.CheckName(e.Request))
-	} else if errors.Is(err, proto.ErrOtherDisk) && c.IsLoneInitialMember() && h.Disk != proto.AwaitedIncarnation {
-		if (carriesLog(e.Request) || h.Disk == proto.AnyInitialMember) && c.mayWaitToBeAdded() { // other initial members know no more
-			c.suspendBootstrap()
-		} else {
-			err = c.abandonIncarnation(err)
-		}
-	} else if errors.Is(err, proto.ErrOtherDisk) && isBeat && c.isReplaced(beat) {
-		err = c.Fail(fmt.Errorf("%w: another data directory has replaced that of node %s in the cluster of %s, as after a start with an empty one: "+
-			"start the node with that directory, or "+proto.DiscardData+", and "+proto.AddAgain, proto.ErrOtherDisk, c.settings.ID, h.From))
-	} else if isBeat && invalid == nil && c.bootstrapsAgain(beat) {
-		err = c.abandonIncarnation(fmt.Errorf("%w: the cluster of %s has node %s as a member, which has lost its data and would bootstrap a second cluster: "+proto.DiscardData+", then "+proto.AddAgain,
-			proto.ErrOtherDisk, h.From, c.settings.ID))
+	verdict, err := c.classify(&v)
+	switch verdict {
+	case accepted, refused:
+	case clusterExists:
+		c.suspendBootstrap()
+	case incarnationIsLost:
+		err = c.abandonIncarnation(err)
+	case incarnationIsReplaced:
+		err = c.Fail(err)
 	}
-	if errors.Is(err, proto.ErrOtherDisk) && isBeat && invalid == nil && h.Fingerprint == c.learned.AskedBy {
-		c.noteInviter(h.From, beat.LeaderAddress) // the one that has asked for this node may be gone
-	}
-	if errors.Is(err, proto.ErrOtherDisk) && proto.ShowsElection(h) {
-		c.recordCluster(h.From, append(slices.Clip(membersIn(e.Request)), proto.Contact{ID: c.settings.ID, Incarnation: h.Disk}))
-		c.stopIfListed(h.From, membersIn(e.Request))
+	if verdict != accepted && errors.Is(err, proto.ErrOtherDisk) {
+		c.noteOtherIncarnationWanted(&v)
 	}
 	return err
+}
+
+// verdict is what a request means for its receiver. All but the first refuse it.
+type verdict uint8
+
+const (
+	accepted              verdict = iota
+	refused                       // and nothing follows
+	clusterExists                 // this initial member must neither vote nor campaign, until it knows more
+	incarnationIsLost             // this node was about to begin a cluster that counts on its earlier disk: it stops, and never counts again
+	incarnationIsReplaced         // the cluster has gone on with a later disk of this member: it stops
+)
+
+// classify returns the verdict on a request, and the error for its sender. It changes nothing.
+func (c *State) classify(v *envelope) (verdict, error) {
+	err := c.checkHeader(v.Header)
+	if err == nil {
+		if err = cmp.Or(v.invalid, c.CheckName(v.request)); err != nil {
+			return refused, err
+		}
+		return accepted, nil
+	}
+	isForOther := errors.Is(err, proto.ErrOtherDisk)
+	wasKnown := isForOther && c.IsLoneInitialMember() && v.Disk != proto.AwaitedIncarnation
+	switch {
+	case wasKnown && (carriesLog(v.request) || v.Disk == proto.AnyInitialMember) && c.mayWaitToBeAdded(): // other initial members know no more
+		return clusterExists, err
+	case wasKnown:
+		return incarnationIsLost, err
+	case v.beat != nil && isForOther && c.isReplaced(v.beat):
+		return incarnationIsReplaced, fmt.Errorf("%w: another data directory has replaced that of node %s in the cluster of %s, as after a start with an empty one: "+
+			"start the node with that directory, or "+proto.DiscardData+", and "+proto.AddAgain, proto.ErrOtherDisk, c.settings.ID, v.From)
+	case v.beat != nil && v.invalid == nil && c.bootstrapsAgain(v.beat):
+		return incarnationIsLost, fmt.Errorf("%w: the cluster of %s has node %s as a member, which has lost its data and would bootstrap a second cluster: "+
+			proto.DiscardData+", then "+proto.AddAgain, proto.ErrOtherDisk, v.From, c.settings.ID)
+	default:
+		return refused, err
+	}
+}
+
+// noteOtherIncarnationWanted lets a node without a log learn from a request for another incarnation of it.
+func (c *Core) noteOtherIncarnationWanted(v *envelope) {
+	if v.beat != nil && v.invalid == nil && v.Fingerprint == c.learned.AskedBy {
+		c.noteInviter(v.From, v.beat.LeaderAddress) // the one that has asked for this node may be gone
+	}
+	if proto.ShowsElection(v.Header) {
+		c.recordCluster(v.From, append(slices.Clip(membersIn(v.request)), proto.Contact{ID: c.settings.ID, Incarnation: v.Disk}))
+		c.stopIfListed(v.From, membersIn(v.request))
+	}
 }
 
 // handleIncarnationQuery answers a leader that is about to add this node. Only here the names of the
@@ -166,14 +212,14 @@ func (c *Core) joinCluster(now time.Duration, h proto.Header, request proto.Peer
 }
 
 // isFor reports whether an incarnation, as a request names it, stands for that of this node.
-func (c *Core) isFor(incarnation uint64) bool {
+func (c *State) isFor(incarnation uint64) bool {
 	return incarnation == c.settings.Incarnation || incarnation == 0 || incarnation == proto.AnyInitialMember && !c.joined
 }
 
 // checkHeader returns an error if a request is not for this node. A node that waits to be added has
 // no fingerprint yet. So if a request names another incarnation, the error is about the incarnation and not about
 // the cluster.
-func (c *Core) checkHeader(h proto.Header) error {
+func (c *State) checkHeader(h proto.Header) error {
 	founding := cmp.Or(c.ConfigurationAt(c.commitIndex).Founding, c.settings.Founding) // an uncommitted one may still be replaced
 	otherIncarnation, waits := !c.isFor(h.Disk), c.settings.Fingerprint == [16]byte{}
 	switch {
@@ -200,7 +246,7 @@ func (c *Core) checkHeader(h proto.Header) error {
 	}
 }
 
-func (c *Core) lostDataError(peer proto.NodeID, expected uint64) error {
+func (c *State) lostDataError(peer proto.NodeID, expected uint64) error {
 	return fmt.Errorf("%w: node %s has lost its data, or has another data directory (incarnation %016x, but the cluster of %s expects %016x): mount its original directory (never a copy), or "+proto.AddAgain,
 		proto.ErrOtherDisk, c.settings.ID, c.settings.Incarnation, peer, expected)
 }
@@ -208,7 +254,7 @@ func (c *Core) lostDataError(peer proto.NodeID, expected uint64) error {
 // bootstrapsAgain reports whether this node has just bootstrapped a cluster of one, and a leader with the same name and another
 // fingerprint knows it with another incarnation. After a recovery, a restore or a new name, Config no longer
 // leads to the fingerprint of the cluster.
-func (c *Core) bootstrapsAgain(r *proto.Heartbeat) bool {
+func (c *State) bootstrapsAgain(r *proto.Heartbeat) bool {
 	incarnation, isListed := proto.FindIncarnation(r.Members, c.settings.ID)
 	isMeant := r.To == c.settings.ID && proto.GroupID(r.Group) == c.settings.Group && r.Cluster == c.settings.Cluster && r.Fingerprint != c.settings.Fingerprint
 	return isMeant && isListed && incarnation == r.Disk && !c.isFor(incarnation) && c.IsLoneInitialMember() && c.beganAlone
@@ -233,85 +279,9 @@ func (c *State) IsLoneInitialMember() bool {
 // replaced. It does if the last configuration on this node names its own incarnation, and a later one
 // names the other. A node that waits to be added keeps waiting. So does a node that the leader
 // takes for a removed member, because the change that added it may have been lost.
-func (c *Core) isReplaced(r *proto.Heartbeat) bool {
+func (c *State) isReplaced(r *proto.Heartbeat) bool {
 	wasNamed := c.configuration.Origins[c.settings.ID].Incarnation == c.settings.Incarnation
 	isLater := r.Configuration > c.configuration.Index && r.Term >= c.currentTerm
 	_, isOtherNamed := proto.FindIncarnation(r.Contacts, c.settings.ID)
 	return wasNamed && isLater && isOtherNamed && r.Founding == c.configuration.Founding && r.Founding > 0
-}
-
-// Receipt says what has become of a response.
-type Receipt struct {
-	IsOfMember bool  // a member has answered with the incarnation that the configuration names
-	Counts     bool  // the response was passed to its rule
-	Refusal    error // why a member does not count
-}
-
-// ReceiveResponse handles the result of a request. A member's response counts only if it comes from the
-// incarnation that the configuration names. When an initial member first responds to a leader, the leader
-// enters its incarnation into the configuration before the response counts.
-func (c *Core) ReceiveResponse(now time.Duration, e *ResponseReceived) Receipt {
-	if e.Response == nil {
-		c.handleAnswer(now, e)
-		return Receipt{}
-	}
-	p := c.Peer(e.From)
-	term, incarnation, _ := proto.ResponderOf(e.Response)
-	if !c.isMember(e.From, p) {
-		counts := p != nil && term <= proto.MaxTerm // a removed member that must still learn of its removal
-		if counts {
-			c.handleAnswer(now, e)
-		}
-		return Receipt{Counts: counts}
-	}
-	var err error
-	if p == nil || p.incarnation != incarnation { // which is the incarnation that the configuration names
-		err = c.CheckAnswer(e.From, incarnation)
-	}
-	if term > proto.MaxTerm { // the core would adopt it
-		err = fmt.Errorf("%w: answer of term %d", proto.ErrInvalidMessage, term)
-	}
-	if err != nil && p.IsNewAt(now, c.settings.ElectionTimeout) {
-		return Receipt{}
-	}
-	if p != nil {
-		p.otherIncarnation = err != nil
-	}
-	if err != nil {
-		return Receipt{Refusal: err}
-	}
-	// A response to a vote request does not name the incarnation, because it may come from a node of another
-	// cluster. That node cannot refuse the first candidate, which has no Founding number yet.
-	_, isVote := e.Response.(*proto.VoteResponse)
-	if p != nil && p.incarnation == proto.AnyInitialMember && !isVote && incarnation > 0 && e.Term == c.currentTerm && term == c.currentTerm {
-		c.nameInitialMember(now, e.From, incarnation)
-		if p.incarnation == proto.AnyInitialMember {
-			if _, isOfChunk := e.Response.(*proto.SnapshotResponse); isOfChunk { // otherwise the transfer would wait for ever
-				c.handleAnswer(now, &ResponseReceived{From: e.From, Term: e.Term, Request: e.Request, Err: errors.New("its incarnation is not recorded yet")})
-			}
-			return Receipt{IsOfMember: true} // it does not count until the configuration names its incarnation
-		}
-	}
-	c.handleAnswer(now, e)
-	return Receipt{IsOfMember: true, Counts: true}
-}
-
-// NoteOtherIncarnation records it if a member refuses a leader's requests because it has another incarnation,
-// and reports whether it does. The member may stop after that, and not say so again.
-func (c *Core) NoteOtherIncarnation(now time.Duration, from proto.NodeID, err error) bool {
-	p := c.Peer(from)
-	if p == nil || !errors.Is(err, proto.ErrOtherDisk) || p.IsNewAt(now, c.settings.ElectionTimeout) {
-		return false
-	}
-	p.otherIncarnation = true
-	return true
-}
-
-// isMember reports whether a peer is a member. If it has a progress, that spares the search.
-func (c *State) isMember(id proto.NodeID, p *Progress) bool {
-	if p != nil {
-		return !p.removed
-	}
-	_, isMember := c.configuration.Member(id)
-	return isMember
 }

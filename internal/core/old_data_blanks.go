@@ -67,7 +67,7 @@ func (c *Core) namedByVoters() proto.Configuration {
 
 // mayWaitToBeAdded reports whether this initial member can become a node that waits to be added. That is safe as long
 // as it has no entries: from then on its incarnation counts only where a configuration names it.
-func (c *Core) mayWaitToBeAdded() bool {
+func (c *State) mayWaitToBeAdded() bool {
 	return (!c.joined || c.isUndecided) && c.IsLoneInitialMember() && c.log.Last() == BootstrapIndex && c.role != proto.Candidate
 }
 
