@@ -1,13 +1,11 @@
 package raft
 
 import (
-	"bytes"
 	"fmt"
 	"reflect"
 	"slices"
 	"strings"
 	"sync"
-	"unsafe"
 
 	"github.com/raft/raft/internal/replica"
 )
@@ -30,7 +28,7 @@ type tuning struct {
 // Tune changes SnapshotEntries, SnapshotBytes, TrailingEntries, SnapshotRate and ScrubRate until the node stops. On a
 // [Host] the two rates cannot change. change gets a copy of the current Config with its defaults, and must not call
 // Tune. A zero restores a default. If change sets another field or an invalid value, the error matches [ErrConfig] and
-// nothing changes.
+// nothing changes. A function or another value that == cannot compare stays as it is, even if change replaces it unnoticed.
 func (n *Node) Tune(change func(*Config)) error {
 	if change == nil {
 		return fmt.Errorf("%w of node %q: Tune was given no function", ErrConfig, n.config.ID)
@@ -76,60 +74,23 @@ func (t *tuning) adopt(wanted Config) (next Config, fixed []string) {
 	return next.withDefaults(), fixed
 }
 
-// isSameSetting compares two values of a field. Maps and slices are compared by content, because Tune has cloned them.
-func isSameSetting(a, b reflect.Value) bool {
-	switch a.Kind() {
-	case reflect.Map:
-		return reflect.DeepEqual(a.Interface(), b.Interface())
-	case reflect.Slice:
-		isSame := a.Len() == b.Len()
-		for i := 0; isSame && i < a.Len(); i++ {
-			isSame = isIdentical(a.Index(i), b.Index(i)) || reflect.DeepEqual(a.Index(i).Interface(), b.Index(i).Interface())
+// isSameSetting reports whether a field still has a value. Maps and slices are compared by content, because Tune has cloned them. No
+// pointer is followed, because a Storage or a Logger is in use. What == cannot compare is the same if its type or its code is.
+func isSameSetting(field, was reflect.Value) bool {
+	switch {
+	case was.Kind() == reflect.Map:
+		return reflect.DeepEqual(field.Interface(), was.Interface())
+	case was.Kind() == reflect.Func:
+		return field.Pointer() == was.Pointer()
+	case was.Kind() == reflect.Slice:
+		isSame := field.Len() == was.Len()
+		for i := 0; isSame && i < was.Len(); i++ {
+			isSame = isSameSetting(field.Index(i), was.Index(i)) || reflect.DeepEqual(field.Index(i).Interface(), was.Index(i).Interface())
 		}
 		return isSame
+	case was.Comparable() && was.Equal(was):
+		return was.Equal(field)
 	default:
-		return isIdentical(a, b)
+		return reflect.TypeOf(field.Interface()) == reflect.TypeOf(was.Interface())
 	}
-}
-
-// isIdentical reports whether one value could be a copy of the other. Unlike ==, it works for any type, and holds
-// for NaN. It follows no reference, because a Storage or a Logger is in use.
-func isIdentical(a, b reflect.Value) bool {
-	a, b = asVariable(a), asVariable(b)
-	parts, part := 0, reflect.Value.Field
-	switch a.Kind() {
-	case reflect.String:
-		return a.String() == b.String()
-	case reflect.Interface:
-		if a.IsNil() || b.IsNil() {
-			return a.IsNil() == b.IsNil()
-		}
-		return a.Elem().Type() == b.Elem().Type() && isIdentical(a.Elem(), b.Elem())
-	case reflect.Struct:
-		parts = a.NumField()
-	case reflect.Array:
-		parts, part = a.Len(), reflect.Value.Index
-	default: // the bits of a function differ for each closure, unlike Value.Pointer
-		return bytes.Equal(bitsOf(a), bitsOf(b))
-	}
-	for i := range parts {
-		if !isIdentical(part(a, i), part(b, i)) {
-			return false
-		}
-	}
-	return true
-}
-
-// asVariable returns a value in a form that has an address and may be read, also if it is an unexported field.
-func asVariable(v reflect.Value) reflect.Value {
-	if v.CanAddr() {
-		return reflect.NewAt(v.Type(), v.Addr().UnsafePointer()).Elem()
-	}
-	variable := reflect.New(v.Type()).Elem()
-	variable.Set(v)
-	return variable
-}
-
-func bitsOf(variable reflect.Value) []byte {
-	return unsafe.Slice((*byte)(variable.Addr().UnsafePointer()), variable.Type().Size())
 }

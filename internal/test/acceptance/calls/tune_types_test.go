@@ -1,6 +1,7 @@
 package calls_test
 
 import (
+	"context"
 	"math"
 	"testing"
 	"testing/synctest"
@@ -48,13 +49,11 @@ func TestTuneWorksWithAnyDynamicType(t *testing.T) {
 		require.NoError(t, node.Tune(func(config *raft.Config) { config.SnapshotEntries = 10 }))
 		require.NoError(t, node.Tune(func(config *raft.Config) { *config = c.Config("a") }), "equal values in other interfaces")
 
-		otherHook := odd
-		otherHook.hook = newOddFields().hook
 		for _, change := range []func(*raft.Config){
-			func(config *raft.Config) { config.ApplyErrors[1] = oddError{otherHook} },
+			func(config *raft.Config) { config.ApplyErrors[1] = fixture.ErrHeld },
 			func(config *raft.Config) { config.ApplyErrors = config.ApplyErrors[:1] },
-			func(config *raft.Config) { config.Storage = oddStorage{c.Disk("a"), otherHook} },
-			func(config *raft.Config) { config.Storage = oddStorage{fixture.NewDisk(), odd} },
+			func(config *raft.Config) { config.Storage = fixture.NewDisk() },
+			func(config *raft.Config) { config.Admit = func(context.Context, raft.JoinRequest) error { return nil } },
 			func(config *raft.Config) { config.MaxClockDrift = math.NaN() },
 		} {
 			require.ErrorIs(t, node.Tune(change), raft.ErrConfig)
