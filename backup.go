@@ -93,7 +93,7 @@ type BackupInfo struct {
 	StateBytes int64  `json:"state_bytes"`
 	Checksum   uint32 `json:"checksum"` // the CRC-32C of its state
 
-	// The rest may be zero for a snapshot file, and for a backup from WriteBackup, SalvageBackup or a release up to 0.3.0.
+	// The rest may be zero for a snapshot file, and for a backup from WriteBackup, SalvageBackup or a release before 0.4.0.
 	Group       *GroupID  `json:"group,omitempty"`       // nil unless it is from a Host
 	Cluster     string    `json:"cluster,omitempty"`     // Config.Cluster
 	Fingerprint string    `json:"fingerprint,omitempty"` // as in Status

@@ -15,11 +15,11 @@ import (
 
 	"github.com/raft/raft/internal/engine"
 	"github.com/raft/raft/internal/engine/logging"
+	"github.com/raft/raft/internal/ops/hooks"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/session"
 	"github.com/raft/raft/internal/replica"
-	"github.com/raft/raft/internal/sim/stepped"
 	"github.com/raft/raft/internal/store/vfs"
 	"github.com/raft/raft/internal/store/wal"
 	"github.com/raft/raft/internal/transport"
@@ -439,9 +439,9 @@ func (c *Config) replicaSettings(machine replica.MachineFuncs, hasStreams bool) 
 
 // Package rafttest runs replicas with the settings that a Node would give them.
 func init() {
-	stepped.Convert = func(config Config, sm StateMachine) stepped.Settings {
+	hooks.ReplicaOf = func(config Config, sm StateMachine) (s replica.Settings, machine replica.MachineFuncs, segmentBytes int64) {
 		config = config.withDefaults()
-		machine := funcsOf(sm, config.ApplyErrors)
-		return stepped.Settings{Replica: config.replicaSettings(machine, false), Machine: machine, SegmentBytes: int64(config.SegmentBytes)}
+		machine = funcsOf(sm, config.ApplyErrors)
+		return config.replicaSettings(machine, false), machine, int64(config.SegmentBytes)
 	}
 }

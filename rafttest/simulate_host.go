@@ -13,8 +13,6 @@ import (
 	"github.com/raft/raft/internal/store/vfs"
 )
 
-var convert = stepped.Convert.(func(raft.Config, raft.StateMachine) stepped.Settings)
-
 // host is a simulated computer.
 type host struct {
 	*run
@@ -54,7 +52,7 @@ func (h *host) start() {
 	p := &process{host: h, replica: r}
 	h.process = p
 	h.disk.Inject(nil)
-	p.node, err = stepped.Start(convert(config, r.forNode()), p)
+	p.node, err = stepped.Start(stepped.Convert[raft.Config, raft.StateMachine](config, r.forNode()), p)
 	must(r.name+" does not start: ", err)
 	p.alarm = h.world.After(0, p.Wake)
 }

@@ -184,8 +184,8 @@ func isQuestion(call *proto.ForwardRequest) bool {
 	return call.Kind == proto.ForwardFound && call.Incarnation == 0
 }
 
-// answerQuestion says whether the host knows a group, whatever its replica does. All answers are errors, because a host of
-// version 0.3.0 without a replica refuses every call with ErrOtherDisk.
+// answerQuestion says whether the host knows a group, whatever its replica does. All answers are errors, as hosts of
+// version 0.4.0 expect.
 func (h *Host) answerQuestion(group proto.GroupID) error {
 	switch l, _ := h.label(group); { // Open has checked the labels
 	case h.log.LastIndex(uint64(group)) > 0:

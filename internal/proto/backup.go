@@ -15,7 +15,7 @@ type BackupMetadata struct {
 	Origin   BackupOrigin
 }
 
-// BackupOrigin says where a backup is from. Releases up to 0.3.0 write none, and skip it.
+// BackupOrigin says where a backup is from. An old backup has none.
 type BackupOrigin struct {
 	IsHosted    bool
 	Group       GroupID

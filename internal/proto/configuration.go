@@ -26,7 +26,7 @@ type Configuration struct {
 	Origins  map[NodeID]Origin
 	Incoming []NodeID // the voters, sorted; in a joint phase, those of the new configuration
 	Outgoing []NodeID // in a joint phase, the voters of the old configuration, sorted; else empty
-	Founding uint64   // the number that the first leader drew; 0 if version 0.1.0 bootstrapped the cluster, or no node has led yet
+	Founding uint64   // the number that the first leader drew; 0 in an old cluster, or if no node has led yet
 	Data     []byte   // the encoded form that it was decoded from
 
 	// Members that were removed for their lost disks and are not added again yet, oldest first. They
@@ -115,7 +115,7 @@ func (c Configuration) Incarnation(id NodeID) uint64 {
 	return from.Incarnation
 }
 
-// Contacts returns the known incarnations of all members but self, in the form that version 0.1.0 stores.
+// Contacts returns the known incarnations of all members but self, as HardState.Contacts has them.
 func (c Configuration) Contacts(self NodeID) []Contact {
 	var contacts []Contact
 	for _, m := range c.Members {

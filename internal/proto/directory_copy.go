@@ -1,7 +1,7 @@
 package raft
 
 // NameAndAddress is the Config.Cluster and the Config.Address with which a directory was last used. The address is
-// empty if that is not known: releases up to 0.2.0 record neither.
+// empty if that is not known: an old directory has neither.
 type NameAndAddress struct{ Cluster, Address string }
 
 // IsKnown reports whether the last use was recorded.

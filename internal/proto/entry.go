@@ -17,15 +17,13 @@ const (
 	EntrySessionCommand EntryKind = 5 // for the state machine, once
 	EntryCloseSession   EntryKind = 6
 
-	// EntryWideConfiguration is an EntryConfiguration with an ID that has a colon or brackets, which
-	// version 0.1.0 refuses.
+	// EntryWideConfiguration is an EntryConfiguration with an ID that has a colon or brackets.
 	EntryWideConfiguration EntryKind = 7
 
 	// EntryRestorePiece holds a piece of the state that is to replace the cluster's, see [Restore].
 	EntryRestorePiece EntryKind = 8
 
-	// EntryWitnessConfiguration is an EntryConfiguration with a witness, which releases up to 0.3.0 refuse. It may have
-	// the IDs of an EntryWideConfiguration.
+	// EntryWitnessConfiguration is an EntryConfiguration with a witness. It may have the IDs of an EntryWideConfiguration.
 	EntryWitnessConfiguration EntryKind = 9
 
 	lastEntryKind = EntryWitnessConfiguration // a node stops at an entry of a later kind

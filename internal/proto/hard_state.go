@@ -71,7 +71,7 @@ type HardState struct {
 	VotedFor    NodeID    // the candidate that it voted for in Term; empty if none
 	Incarnation uint64    // the random number that identifies this storage; never 0 once something was saved
 	Fingerprint [16]byte  // of the cluster, see Header
-	Contacts    []Contact // the incarnations of other members; only clusters that version 0.1.0 bootstrapped need them
+	Contacts    []Contact // the incarnations of other members; only an old cluster, whose log lacks them, needs them
 	Joined      bool      // the storage was first used by a node that waited to be added
 
 	// A Storage may lose the next two fields. Without Removed the node waits for a leader. Without VotedDisk it refuses a

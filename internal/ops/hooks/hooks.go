@@ -14,3 +14,8 @@ var (
 	PublicStatus   func(proto.Status) any
 	PublicTransfer func(proto.GroupTransfer) any
 )
+
+// ReplicaOf returns what a Node would give its replica. Its type names packages that this one cannot import:
+//
+//	func(raft.Config, raft.StateMachine) (s replica.Settings, machine replica.MachineFuncs, segmentBytes int64)
+var ReplicaOf any

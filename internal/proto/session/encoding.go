@@ -42,7 +42,7 @@ func (t *Table) Encode() []byte {
 }
 
 // Split separates the result of Encode into the table and the details of its refusals. Files keep the two in
-// separate fields, because releases up to 0.2.0 accept nothing behind the table.
+// separate fields, of which the second is optional.
 func Split(encoded []byte) (table, details []byte) {
 	r := wire.NewReader(encoded)
 	if r.ArrayLen() != 3 {

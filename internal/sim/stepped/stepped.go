@@ -5,21 +5,23 @@ package stepped
 import (
 	"time"
 
+	"github.com/raft/raft/internal/ops/hooks"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/store/vfs"
 )
-
-// Convert is set by package raft. Its type names types of that package, which this one cannot import:
-//
-//	func(raft.Config, raft.StateMachine) Settings
-var Convert any
 
 // Settings are a Config and a StateMachine in the form that a replica takes.
 type Settings struct {
 	Replica      replica.Settings
 	Machine      replica.MachineFuncs
 	SegmentBytes int64
+}
+
+// Convert returns those that a Node would use. The type arguments are raft.Config and raft.StateMachine.
+func Convert[Config, Machine any](config Config, sm Machine) (s Settings) {
+	s.Replica, s.Machine, s.SegmentBytes = hooks.ReplicaOf.(func(Config, Machine) (replica.Settings, replica.MachineFuncs, int64))(config, sm)
+	return s
 }
 
 // Host is all that a Node knows of the world. It calls the functions that it gets later, one at a time.

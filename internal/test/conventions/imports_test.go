@@ -12,7 +12,7 @@ import (
 // mayImport says which packages of this module each package may import, by the last element of their paths.
 // docs/internals/design.md has the picture. Tests may import anything.
 var mayImport = map[string]string{
-	"raft":      "host replica procedure recovery store proto stepped faultnet guard logging meter rpc session vfs wal transport memnet engine overview hooks finding",
+	"raft":      "host replica procedure recovery store proto faultnet guard logging meter rpc session vfs wal transport memnet engine overview hooks finding",
 	"engine":    "logging workpool guard host overview procedure proto recovery replica store scrub vfs wal transport rpc",
 	"transport": "guard proto rpc sockets wire",
 	"memnet":    "proto transport faultnet",
@@ -21,7 +21,7 @@ var mayImport = map[string]string{
 	"hooks":     "proto",
 	"reach":     "proto",
 	"pulse":     "proto",
-	"stepped":   "replica procedure core store proto vfs wal driver",
+	"stepped":   "replica procedure core store proto vfs wal driver hooks",
 	"replica":   "procedure core store proto backup budget guard meter prefetch quarantine session snapshot vfs wal wire driver finding",
 	"recovery":  "host core store proto backup quarantine snapshot vfs wal crc32c textfile finding",
 	"procedure": "core proto driver fitness",
