@@ -372,9 +372,6 @@ func (c *Config) logOptions() wal.Options {
 	return wal.Options{SegmentBytes: int64(c.SegmentBytes), MustExist: c.RequireExisting, Prewrite: true, KeepsReserve: true}
 }
 
-// asksToJoin reports whether the node asks to be added as a voter whenever it is none.
-func (c *Config) asksToJoin() bool { return c.Join && len(c.Peers) > 0 }
-
 // lease returns how long after sending a heartbeat a leader may answer reads by its clock.
 func (c Config) lease() time.Duration {
 	if !c.LeaseReads {
@@ -397,7 +394,7 @@ func (c *Config) replicaSettings(machine replica.MachineFuncs, hasStreams bool) 
 	s := replica.Settings{
 		Core: replica.CoreSettings{
 			ID: c.ID, Address: c.Address, Cluster: c.Cluster,
-			Join: c.Join, AsksToJoin: c.asksToJoin(), Repairs: c.Repair && c.Storage == nil,
+			Repairs:           c.Repair && c.Storage == nil,
 			HeartbeatInterval: c.HeartbeatInterval, ElectionTimeout: c.ElectionTimeout,
 			Lease:         c.lease(),
 			MaxBatchBytes: c.MaxBatchBytes, MaxInflightBytes: c.MaxInflightBytes, MaxInflightMessages: 1,
@@ -406,14 +403,14 @@ func (c *Config) replicaSettings(machine replica.MachineFuncs, hasStreams bool) 
 		Driver: replica.DriverSettings{
 			MaxApplyBytes: 4 * c.MaxBatchBytes, MaxUnappliedBytes: c.MaxUnappliedBytes, LogCacheBytes: c.LogCacheBytes,
 			SnapshotEntries: c.SnapshotEntries, SnapshotBytes: c.SnapshotBytes, TrailingEntries: c.TrailingEntries,
-			WitnessBytes: c.WitnessBytes, Peers: c.Peers, AsksToVote: c.asksToJoin(),
+			WitnessBytes: c.WitnessBytes, Peers: c.Peers,
 			CompareInterval: c.CompareInterval, Version: c.ApplicationVersion, StopOnDivergence: c.StopOnDivergence,
 			StatesAddress: transport.IsSpecific(c.Address), RemoveDeadAfter: c.RemoveDeadAfter,
 			DiskStallLimit: c.DiskStallLimit, SnapshotRate: c.SnapshotRate,
 		},
 		Procedures: procedure.Settings{
 			Self:    proto.Member{ID: c.ID, Address: c.Address, Priority: c.Priority, Metadata: c.Metadata, Witness: c.Witness},
-			Cluster: c.Cluster, Peers: c.Peers, Join: c.Join, ForwardsAll: c.ForwardAll, HasAdmit: c.Admit != nil,
+			Cluster: c.Cluster, Peers: c.Peers, ForwardsAll: c.ForwardAll, HasAdmit: c.Admit != nil,
 			MayHaveLostDisk:   c.Join && c.Repair && len(c.Peers) == 0,
 			ApplyErrors:       c.ApplyErrors,
 			HeartbeatInterval: c.HeartbeatInterval, ElectionTimeout: c.ElectionTimeout,
@@ -423,6 +420,7 @@ func (c *Config) replicaSettings(machine replica.MachineFuncs, hasStreams bool) 
 		ForwardProposals: c.ForwardProposals, RequireExisting: c.RequireExisting, Witness: c.Witness,
 		MaxPendingBytes: c.MaxPendingBytes, MaxBatchBytes: c.MaxBatchBytes,
 	}
+	s.Begin(proto.BeginningOf(c.Join, len(c.Peers) > 0))
 	if admit := c.Admit; admit != nil {
 		s.Admit = func(ctx context.Context, request proto.JoinRequest) error {
 			return admit(ctx, publicJoinRequest(request))

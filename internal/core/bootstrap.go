@@ -27,7 +27,7 @@ func FirstMembers(initialMembers map[proto.NodeID]string) []proto.Member {
 // nodes that were bootstrapped with other peers belong to another cluster.
 func Fingerprint(cluster string, group proto.GroupID, members []proto.Member) [16]byte {
 	text := append(wire.AppendString(nil, cluster), proto.Configuration{Members: members}.Encode()...)
-	if group != 0 { // group 0 may have members without a host
+	if group != 0 { // group 0 has the fingerprint of a cluster that is no group
 		text = wire.AppendUint(text, uint64(group))
 	}
 	sum := sha256.Sum256(text)

@@ -46,7 +46,7 @@ func (c *Core) obstacle() string {
 func (c *Core) waitWithoutVote(now time.Duration) {
 	c.becomeFollower(now, c.currentTerm, "") // it may have campaigned in the place of a candidate
 	switch {
-	case c.removed && c.ending == nil && !c.settings.Join:
+	case c.removed && c.ending == nil && !c.settings.Begins.Joins():
 		_ = c.Fail(c.removedError())
 	case !c.Counts(c.configuration):
 		c.restartTimer(now, usualWait)

@@ -10,7 +10,7 @@ import (
 // The core decides what is safe, and its driver what is preferable. All that the driver prefers arrives in the values of this
 // file. Preferences change when a node campaigns, how much a leader sends, and when it ends a joint phase. No rule of safety depends on them.
 
-// Conditions are what the driver prefers, and one fact that it knows, for the next steps.
+// Conditions are what the driver prefers, and what it knows, for the next steps.
 type Conditions struct {
 	// Obstacle says why this node could not lead at present. It does not campaign unless that is empty.
 	Obstacle string
@@ -33,11 +33,10 @@ type Conditions struct {
 	MaxTransfers     int         // how many snapshots a leader sends at once
 	CatchUpRate      int         // bytes per second of snapshots, and of entries that are not in memory, to one follower
 
-	// Unheard is the fact. These nodes may belong to a cluster which knows this node, and have had no chance to contact it.
-	// Without it, a wiped node could consent to a second bootstrap.
-	Unheard []proto.NodeID
-
-	// HasListened is a fact too: this node's host has waited in its place for a cluster that may exist, and has heard from none.
+	// These two are facts. Strangers may belong to a cluster which knows this node, and have had no chance to contact it. Without
+	// that, a wiped node could consent to a second bootstrap. HasListened says that the wait for a cluster that may exist is
+	// over, although this node has only just started.
+	Strangers   []proto.NodeID
 	HasListened bool
 }
 

@@ -200,10 +200,10 @@ func (c *Core) loadConfigurations(state proto.HardState) error {
 	c.removed = state.Removed && !c.Counts(c.configuration)
 	c.removals.since = c.configuration.Index
 	c.forgetConfigurations(c.commitIndex)
-	if _, member := c.configuration.Member(c.settings.ID); c.settings.Join && !member {
+	if _, member := c.configuration.Member(c.settings.ID); c.settings.Begins.Joins() && !member {
 		c.belonged = false // it was removed, and waits until it is added again
 	}
-	if c.configuration.Index == 0 && !c.joined && !c.settings.Join {
+	if c.configuration.Index == 0 && !c.joined && !c.settings.Begins.Joins() {
 		return fmt.Errorf("raft: the storage of node %q has lost its first entry: "+proto.DiscardData+", then "+proto.AddAgain, c.settings.ID)
 	}
 	return nil

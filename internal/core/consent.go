@@ -81,7 +81,7 @@ func (c *Core) checkFoundCall(now time.Duration, r *proto.ForwardRequest) (call 
 		return call, false, nil
 	}
 	first, err := call.Consent.Configuration()
-	founders, hasPeers := proto.Founders(first), c.settings.AsksToJoin || c.settings.OfPeers != [16]byte{}
+	founders, hasPeers := proto.Founders(first), c.settings.Begins == proto.ByAsking || c.settings.OfPeers != [16]byte{}
 	isFounder := func(id proto.NodeID) bool {
 		return slices.ContainsFunc(founders, func(m proto.Member) bool { return m.ID == id })
 	}
@@ -94,11 +94,8 @@ func (c *Core) checkFoundCall(now time.Duration, r *proto.ForwardRequest) (call 
 		return call, false, fmt.Errorf("%w: %s is a witness: found the cluster with the data members, and then add it", proto.ErrInvalidChange, id)
 	case hasPeers && call.Consent.Fingerprint != c.settings.OfPeers:
 		return call, false, fmt.Errorf("%w: %s has other Peers or another Cluster name than %s, and bootstraps only the cluster that they describe", proto.ErrInvalidChange, id, r.From)
-	case c.settings.OldState > 0:
-		return call, false, fmt.Errorf("%w: host %s does not bootstrap group %d, because %s", proto.ErrOtherDisk, id, c.settings.Group, proto.StateWithoutLog(c.settings.OldState))
-	case c.settings.NeverBootstraps:
-		return call, false, fmt.Errorf("%w: host %s knows that group %d exists or has existed: have its leader add the host, or use another group number",
-			proto.ErrOtherDisk, id, c.settings.Group)
+	case c.settings.NeverBootstraps || c.settings.OldState > 0:
+		return call, false, proto.NoBootstrapError(id, c.settings.Group, c.settings.OldState)
 	case slices.ContainsFunc(c.learned.KnownMembers, func(m proto.Contact) bool { return !hasPeers || !isFounder(m.ID) }):
 		return call, false, fmt.Errorf("%w: %s has lost its data, and its cluster has contacted it: have that cluster add it again. If that cluster is gone for good, "+proto.DiscardData,
 			proto.ErrOtherDisk, id)
@@ -106,8 +103,8 @@ func (c *Core) checkFoundCall(now time.Duration, r *proto.ForwardRequest) (call 
 		return call, false, fmt.Errorf("%w: %s has the Cluster name %q, and %s has another", proto.ErrWrongCluster, id, c.settings.Cluster, r.From)
 	case now < c.ListensUntil():
 		return call, false, fmt.Errorf("%w: %s has just started, and waits in case an existing cluster contacts it", proto.ErrNotAccepted, id)
-	case c.learned.Consent.Attempt == 0 && MayGetHeartbeatSoon(c.conditions.Unheard, isFounder):
-		return call, false, fmt.Errorf("%w: %s has just restarted, and groups on %v have not contacted it yet", proto.ErrNotAccepted, id, c.conditions.Unheard)
+	case c.learned.Consent.Attempt == 0 && MayGetHeartbeatSoon(c.conditions.Strangers, isFounder):
+		return call, false, proto.NotContactedError(id, c.conditions.Strangers)
 	}
 	isFirst = founders[0].ID == id
 	if first.Origins[id].Incarnation != c.settings.Incarnation || !isFirst && call.Consent.Attempt == 0 {
@@ -124,8 +121,8 @@ func (c *Core) decidesAttempt() bool {
 
 // MayGetHeartbeatSoon reports whether a node that is not an initial member may belong to a cluster that has
 // not contacted this node yet.
-func MayGetHeartbeatSoon(unheard []proto.NodeID, isInitialMember func(proto.NodeID) bool) bool {
-	return slices.ContainsFunc(unheard, func(id proto.NodeID) bool { return !isInitialMember(id) })
+func MayGetHeartbeatSoon(strangers []proto.NodeID, isInitialMember func(proto.NodeID) bool) bool {
+	return slices.ContainsFunc(strangers, func(id proto.NodeID) bool { return !isInitialMember(id) })
 }
 
 // bootstrapByConsent begins the log with the configuration that this node has consented to. That names the incarnations, so

@@ -20,12 +20,12 @@ type Dismissed struct {
 // got no entry, because a removed one that is started on an empty disk looks the same.
 func (c *Core) handleDismissed(now time.Duration, e Dismissed) {
 	isLater := e.At.Term > c.log.LastTerm() || e.At.Term == c.log.LastTerm() && e.At.Index >= c.configuration.Index
-	isInvited, wasMember := c.settings.IsInvited, c.belonged && c.hasCommitted(c.Counts)
+	isInvited, wasMember := c.settings.Begins == proto.ByInvitation, c.belonged && c.hasCommitted(c.Counts)
 	if !isLater || e.At.Term < c.followedTerm || c.leader != "" || c.ending != nil {
 		return
 	}
 	c.DiscardPartial()
-	mayBeComing := c.log.Last() <= BootstrapIndex || !wasMember && (c.settings.Join || c.removed)
+	mayBeComing := c.log.Last() <= BootstrapIndex || !wasMember && (c.settings.Begins.Joins() || c.removed)
 	if mayBeComing && !isInvited {
 		return
 	}
@@ -37,7 +37,7 @@ func (c *Core) handleDismissed(now time.Duration, e Dismissed) {
 	c.becomeFollower(now, c.currentTerm, "")
 	c.learned.DismissedAt, c.removed = e.At.Index, true
 	c.NoteChange()
-	if isInvited || !c.settings.Join || c.HasLeaderContact() {
+	if isInvited || !c.settings.Begins.Joins() || c.HasLeaderContact() {
 		c.endRemoved(c.removedError())
 	}
 }
@@ -47,42 +47,4 @@ func (c *Core) endDismissal(next proto.Configuration) {
 	if next.Index > c.learned.DismissedAt {
 		c.learned.DismissedAt = 0
 	}
-}
-
-// MayBeUnwanted reports whether this node should ask for a dismissal, because its log does not give it the place that it had or was offered.
-func (c *State) MayBeUnwanted() bool {
-	isLeftOut := c.configuration.Index > 0 && c.configuration.Slot(c.settings.ID).ID == ""
-	return c.Inviter().ID != "" || isLeftOut && (c.belonged && !c.removed || c.settings.IsInvited)
-}
-
-// Inviter returns whom an invited node can ask whether it is still wanted, or the zero value.
-func (c *State) Inviter() proto.Member {
-	if !c.settings.IsInvited {
-		return proto.Member{}
-	}
-	return proto.Member{ID: c.learned.Inviter, Address: c.learned.InviterAddress}
-}
-
-// noteInviter records a leader that deals with an invited node.
-func (c *Core) noteInviter(id proto.NodeID, address string) {
-	if l := &c.learned; c.settings.IsInvited && address != "" && (l.Inviter != id || l.InviterAddress != address) && !c.isKnownMember() {
-		l.Inviter, l.InviterAddress = id, address
-		c.NoteChange()
-	}
-}
-
-// followInviter keeps the last leader as the inviter, until the log shows that this node is a member.
-func (c *Core) followInviter() {
-	switch l := &c.learned; {
-	case l.Inviter == "":
-	case c.isKnownMember():
-		l.Inviter, l.InviterAddress = "", ""
-		c.NoteChange()
-	case c.leader != "":
-		c.noteInviter(c.leader, c.leaderAddress)
-	}
-}
-
-func (c *Core) isKnownMember() bool {
-	return c.Counts(c.configuration) && c.Counts(c.ConfigurationAt(c.commitIndex))
 }

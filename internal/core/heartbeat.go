@@ -85,9 +85,6 @@ func (c *Core) handleHeartbeat(now time.Duration, r *proto.Heartbeat, respond pr
 	if c.followLeader(now, r.Term, &r.Header, r.LeaderAddress) {
 		c.failover.noteHeartbeat(r)
 		c.recordQuiet(now, response.Quiet)
-		if c.removed { // a heartbeat has made its host start it again
-			c.noteInviter(r.From, r.LeaderAddress)
-		}
 		if r.Match > c.log.Last() {
 			c.replyError(respond, c.stopOlderCopy(r))
 			return
@@ -107,7 +104,7 @@ func (c *Core) stopOlderCopy(r *proto.Heartbeat) error {
 	advice := proto.DiscardData + ", then " + proto.AddAgain
 	if c.settings.Repairs {
 		advice = "it asks to be repaired"
-	} else if c.settings.AsksToJoin {
+	} else if c.settings.Begins == proto.ByAsking {
 		advice = proto.DiscardData + " and restart it, so that it asks to rejoin"
 	}
 	return c.abandonIncarnation(fmt.Errorf("%w: node %s has acknowledged entry %d to %s, but its log ends at %d: %w; %s",

@@ -72,8 +72,9 @@ func (c *Core) checkRequest(now time.Duration, request proto.PeerRequest) error 
 	case incarnationIsReplaced:
 		err = c.Fail(err)
 	}
-	if verdict != accepted && errors.Is(err, proto.ErrOtherDisk) {
-		c.noteOtherIncarnationWanted(&v)
+	if verdict != accepted && errors.Is(err, proto.ErrOtherDisk) && proto.ShowsElection(v.Header) { // a node without a log learns of that cluster
+		c.recordCluster(v.From, append(slices.Clip(membersIn(request)), proto.Contact{ID: c.settings.ID, Incarnation: v.Disk}))
+		c.stopIfListed(v.From, membersIn(request))
 	}
 	return err
 }
@@ -116,17 +117,6 @@ func (c *State) classify(v *envelope) (verdict, error) {
 	}
 }
 
-// noteOtherIncarnationWanted lets a node without a log learn from a request for another incarnation of it.
-func (c *Core) noteOtherIncarnationWanted(v *envelope) {
-	if v.beat != nil && v.invalid == nil && v.Fingerprint == c.learned.AskedBy {
-		c.noteInviter(v.From, v.beat.LeaderAddress) // the one that has asked for this node may be gone
-	}
-	if proto.ShowsElection(v.Header) {
-		c.recordCluster(v.From, append(slices.Clip(membersIn(v.request)), proto.Contact{ID: c.settings.ID, Incarnation: v.Disk}))
-		c.stopIfListed(v.From, membersIn(v.request))
-	}
-}
-
 // handleIncarnationQuery answers a leader that is about to add this node. Only here the names of the
 // clusters are compared, because a node that waits to be added has no fingerprint.
 func (c *Core) handleIncarnationQuery(now time.Duration, r *proto.VoteRequest, respond proto.Responder) error {
@@ -152,7 +142,6 @@ func (c *Core) handleIncarnationQuery(now time.Duration, r *proto.VoteRequest, r
 		err = fmt.Errorf("%w: %s was started to bootstrap a cluster: "+proto.DiscardData+", and start it with Join", proto.ErrOtherDisk, c.settings.ID)
 	}
 	if err == nil {
-		c.noteInviter(h.From, r.Address)
 		if r.Added == 0 { // leaders ask for as long as a vacancy lasts, and that may be for another incarnation
 			c.postponeStop(now)
 		}
@@ -224,7 +213,7 @@ func (c *State) checkHeader(h proto.Header) error {
 	otherIncarnation, waits := !c.isFor(h.Disk), c.settings.Fingerprint == [16]byte{}
 	switch {
 	case proto.GroupID(h.Group) != c.settings.Group:
-		return fmt.Errorf("%w: a request of %s for group %d arrived at %s, which runs without a host", proto.ErrWrongCluster, h.From, h.Group, c.settings.ID)
+		return proto.OtherGroupError(h, c.settings.ID)
 	case h.Fingerprint != c.settings.Fingerprint && waits && !otherIncarnation:
 		return fmt.Errorf("%w: %s has no data, and belongs to no cluster yet", proto.ErrWrongCluster, c.settings.ID)
 	case h.Fingerprint != c.settings.Fingerprint && !waits:
@@ -235,7 +224,7 @@ func (c *State) checkHeader(h proto.Header) error {
 	case !IsSameBootstrap(h.Founding, founding) && !(otherIncarnation && c.IsLoneInitialMember()):
 		return fmt.Errorf("%w: %s has bootstrap number %016x, %s has %016x: two clusters were bootstrapped with the same name, Peers and addresses, and one has contacted the other",
 			proto.ErrWrongCluster, h.From, h.Founding, c.settings.ID, founding)
-	case otherIncarnation && c.settings.AsksToJoin && c.joined && !c.Counts(c.configuration):
+	case otherIncarnation && c.settings.Begins == proto.ByAsking && c.joined && !c.Counts(c.configuration):
 		return fmt.Errorf("%w: node %s has a new data directory, and is asking to join the cluster of %s", proto.ErrOtherDisk, c.settings.ID, h.From)
 	case otherIncarnation && h.Disk == proto.AnyInitialMember:
 		return fmt.Errorf("%w: %s has begun with version 0.4.0 and has never heard from node %s, which counts only once a leader has added it; if no majority is left for that, use RecoverCluster", proto.ErrOtherDisk, h.From, c.settings.ID)

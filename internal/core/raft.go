@@ -119,9 +119,7 @@ type Settings struct {
 	MaxBatchBytes       int
 	MaxInflightBytes    int
 	MaxInflightMessages int
-	Join                bool // the node waits to be added even if it was removed, or has lost its data
-	IsInvited           bool // with Join: it runs only because a leader has asked for it, so it stops if that addition fails
-	AsksToJoin          bool // with a new incarnation it asks to be added
+	Begins              proto.Beginning
 	NeverBootstraps     bool // its cluster is known to exist, or to have existed
 	Repairs             bool // it replaces a damaged disk by itself
 	DurableMachine      bool // its state machine keeps its own state
@@ -268,7 +266,6 @@ func (c *Core) Finish(now time.Duration) ImmediateEffects {
 	}
 	c.endObsoleteTransfer()
 	c.forgetLearned()
-	c.followInviter()
 	c.recordName()
 	out := c.out
 	c.out = ImmediateEffects{}
@@ -438,6 +435,12 @@ func (c *Core) becomeLeader(now time.Duration) {
 func (c *Core) NoteChange() uint64 {
 	c.lastChange++
 	return c.lastChange
+}
+
+// Remember changes a fact in the hard state on which no rule of the core depends.
+func (c *Core) Remember(change func(*proto.Learned)) {
+	change(&c.learned)
+	c.NoteChange()
 }
 
 // NextWrite returns what is not durable yet. It returns false if there is nothing to write, or if a

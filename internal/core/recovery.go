@@ -2,7 +2,6 @@ package core
 
 import (
 	"cmp"
-	"fmt"
 
 	proto "github.com/raft/raft/internal/proto"
 )
@@ -68,7 +67,7 @@ func (c *Core) NoteSyncedCommands() {
 }
 
 // guardsOldState reports whether the replica has no entry yet, beside a state that no operator has given up. Applications delete
-// the state of a removed replica, and any cluster can say that this host is no member. So its requests are for its heir alone.
+// the state of a removed replica, and any cluster can say that this node is no member. So its requests are for its heir alone.
 func (c *State) guardsOldState() bool {
 	return c.configuration.Index == 0 && c.settings.OldState > 0 && c.settings.GivenUp != proto.AnyState
 }
@@ -84,9 +83,7 @@ func (c *Core) NoteHeir(cluster proto.ClusterID) { c.heir = cluster }
 
 // UnprovenStateError says why a replica keeps a state that nothing shows to be of its group.
 func (c *State) UnprovenStateError() error {
-	s := &c.settings
-	return fmt.Errorf("%w: group %d knows of no earlier replica on host %s that had this state, so it may lack it, and %s",
-		proto.ErrOtherDisk, s.Group, s.ID, proto.StateWithoutLog(s.OldState))
+	return proto.UnprovenStateError(c.settings.ID, c.settings.Group, c.settings.OldState)
 }
 
 // Departing returns this node as the member that it was, if its log ends with a removal of it that may never commit.
@@ -157,7 +154,7 @@ func (c *Core) Resume(partial, applied proto.Index) {
 // copy and ended before a leader agreed to the repair. Otherwise it returns 0.
 func (c *State) AbandonedIncarnation() uint64 {
 	named := c.configuration.Origins[c.settings.ID].Incarnation
-	if !c.settings.Repairs || !c.removed || c.learned.DismissedAt > 0 || c.settings.AsksToJoin || !proto.IncarnationsDiffer(named, c.settings.Incarnation) {
+	if !c.settings.Repairs || !c.removed || c.learned.DismissedAt > 0 || c.settings.Begins == proto.ByAsking || !proto.IncarnationsDiffer(named, c.settings.Incarnation) {
 		return 0
 	}
 	return named
@@ -166,7 +163,7 @@ func (c *State) AbandonedIncarnation() uint64 {
 // HasBeenMember reports whether the incarnation with this state has counted in a committed configuration, or has left the cluster.
 func HasBeenMember(state proto.StorageState) bool {
 	h := state.HardState
-	c, err := New(Settings{ID: h.ID, Incarnation: h.Incarnation, Join: true, ElectionTimeout: 1}, state, 0, 0)
+	c, err := New(Settings{ID: h.ID, Incarnation: h.Incarnation, Begins: proto.ByWaiting, ElectionTimeout: 1}, state, 0, 0)
 	namesIt := func(one proto.Configuration) bool { return one.Incarnation(h.ID) == h.Incarnation }
 	return err == nil && c.configuration.Index > 0 && (c.removed || c.hasCommitted(namesIt))
 }

@@ -32,7 +32,7 @@ func (c *Core) recordCluster(peer proto.NodeID, members []proto.Contact) {
 // would wait for ever.
 func (c *Core) stopIfListed(peer proto.NodeID, members []proto.Contact) {
 	named, _ := proto.FindIncarnation(members, c.settings.ID)
-	if c.IsNew() && !c.settings.Join && c.ending == nil && proto.IncarnationsDiffer(named, c.settings.Incarnation) {
+	if c.IsNew() && !c.settings.Begins.Joins() && c.ending == nil && proto.IncarnationsDiffer(named, c.settings.Incarnation) {
 		c.ending, c.endingAfter = c.lostDataError(peer, named), c.NoteChange()
 	}
 }

@@ -35,7 +35,7 @@ func (c *State) CheckWitnesses(next proto.Configuration) error {
 	if i := slices.IndexFunc(next.Members, func(m proto.Member) bool { return m.Witness && m.ID != first }); i >= 0 {
 		return fmt.Errorf("%w: %s and %s are witnesses, and a cluster has at most one: remove the old one first", proto.ErrInvalidChange, first, next.Members[i].ID)
 	}
-	if old := next.Intents[next.Witness()].Replaces; old != "" { // a caller that moves a replica cannot know what the other host opens
+	if old := next.Intents[next.Witness()].Replaces; old != "" { // the caller may not know which kind of member will answer
 		return fmt.Errorf("%w: %s is a witness, and cannot replace %s, which would lose a copy of the state: add the one, and then remove the other",
 			proto.ErrInvalidChange, first, old)
 	}

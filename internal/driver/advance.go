@@ -7,6 +7,7 @@ import (
 	"github.com/raft/raft/internal/core/raftlog"
 	"github.com/raft/raft/internal/driver/compare"
 	"github.com/raft/raft/internal/driver/restoring"
+	"github.com/raft/raft/internal/driver/standing"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/finding"
 )
@@ -193,6 +194,7 @@ func (d *Driver) handOut() {
 	t, w := &d.turn, &d.work
 	w.Notices = d.sleep.TakeNotices()
 	d.finishSteps()
+	d.recordInviter(standing.NextInviter(t))
 	if batch, ok := d.core.NextWrite(t.Now); ok {
 		w.Save = placed(&d.spareSave, batch)
 	}

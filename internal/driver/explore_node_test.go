@@ -307,7 +307,7 @@ func (x *explorer) reboot(p *process) {
 		ID: state.HardState.ID, Address: "address " + string(state.HardState.ID), Fingerprint: state.HardState.Fingerprint,
 		Incarnation:       state.HardState.Incarnation,
 		HeartbeatInterval: heartbeatInterval, ElectionTimeout: electionTimeout,
-		MaxBatchBytes: 1, MaxInflightBytes: 1 << 20, MaxInflightMessages: x.window, Join: true,
+		MaxBatchBytes: 1, MaxInflightBytes: 1 << 20, MaxInflightMessages: x.window, Begins: proto.ByWaiting,
 	}
 	if x.ignoresDisks() {
 		settings.Incarnation = 0

@@ -23,7 +23,7 @@ func (d *Driver) conditions() core.Conditions {
 		IsLastResort: d.findings().Bars(finding.Answers),
 		IsPostponed:  t.Allowance.LacksElectionSlot,
 		Ahead:        d.leading.Ahead(t),
-		Unheard:      t.Host.Unasked,
+		Strangers:    t.Host.Unasked,
 		HasListened:  d.hasListened(),
 
 		// The leader may have chosen before it knew of a divergence.

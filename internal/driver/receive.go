@@ -38,6 +38,7 @@ func (d *Driver) offer(e *core.RequestReceived) (proto.PeerResponse, error) {
 	before, wasNew := d.beginStep(), t.IsNew()
 	response, err := d.core.ReceiveRequest(t.Now, e)
 	d.endStep(&before)
+	d.recordInviter(standing.InviterIn(t, e.Request, err))
 	if _, isCall := e.Request.(*proto.ForwardRequest); wasNew && isCall && d.leading.HasFirstTurn(t) { // a vote request shows that another has been faster
 		d.step(core.FirstTurnGiven{})
 	}
@@ -45,6 +46,12 @@ func (d *Driver) offer(e *core.RequestReceived) (proto.PeerResponse, error) {
 		d.peers.Refuse(t, e, err)
 	}
 	return response, err
+}
+
+func (d *Driver) recordInviter(inviter *standing.Inviter) {
+	if inviter != nil {
+		d.core.Remember(inviter.Write)
+	}
 }
 
 // deliver is offer for a request that only members of this node's cluster may make.

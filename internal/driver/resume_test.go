@@ -13,7 +13,7 @@ import (
 
 // resumedAt returns the driver of a durable state machine whose start has replaced the log by a snapshot without sessions.
 func resumedAt(t *testing.T, snapshot, oldState proto.Index, found state.Recovered) *Driver {
-	settings := core.Settings{ID: "b", Incarnation: 3, Join: true, ElectionTimeout: time.Second, DurableMachine: true, OldState: oldState}
+	settings := core.Settings{ID: "b", Incarnation: 3, Begins: proto.ByWaiting, ElectionTimeout: time.Second, DurableMachine: true, OldState: oldState}
 	c, err := core.New(settings, proto.StorageState{}, 0, 0)
 	require.NoError(t, err)
 	c.NoteSessionsIn(true)

@@ -356,7 +356,7 @@ func (n *rigNode) boot(restarted bool) {
 		Fingerprint: state.HardState.Fingerprint, Incarnation: state.HardState.Incarnation,
 		HeartbeatInterval: heartbeatInterval, ElectionTimeout: electionTimeout,
 		MaxBatchBytes: 1 << 20, MaxInflightBytes: 16 << 20, MaxInflightMessages: 64,
-		ChunkBytes: 256 << 10, Join: n.joins,
+		ChunkBytes: 256 << 10, Begins: proto.BeginningOf(n.joins, false),
 	}
 	if n.rig.tune != nil {
 		n.rig.tune(&settings)

@@ -317,7 +317,7 @@ func (j *judge) checkRest() {
 	}
 	for id := range w.scope.founders {
 		m := w.machine(id)
-		if d, runs := m.driver(); runs && !m.isIsolated && !m.record.knowsGroup && d.Settings().AsksToJoin {
+		if d, runs := m.driver(); runs && !m.isIsolated && !m.record.knowsGroup && d.Settings().Begins == proto.ByAsking {
 			waiting++
 		}
 	}
@@ -335,7 +335,7 @@ func (j *judge) checkRest() {
 		case !m.reaches(leader) || !leader.reaches(m):
 		case !m.record.hasReplica && !m.record.hasTombstone:
 			j.failf("member %s has no replica, and %s leads", m.id, leader.id)
-		case runs && d.Settings().AsksToJoin && members.Incarnation(m.id) != d.Settings().Incarnation:
+		case runs && d.Settings().Begins == proto.ByAsking && members.Incarnation(m.id) != d.Settings().Incarnation:
 			j.failf("member %s asks to join, and leader %s does not count it: %s", m.id, leader.id, m.run.replica.Probe().BlockedReason())
 		}
 	}

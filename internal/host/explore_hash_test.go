@@ -80,7 +80,7 @@ func (m *machine) hashOfDisk() uint64 {
 func (m *machine) hashOfReplica() uint64 {
 	d, _ := m.driver()
 	s, known := d.Settings(), d.Learned()
-	return hash(s.Incarnation, binary.BigEndian.Uint64(s.Fingerprint[:]), flags(s.Join, s.AsksToJoin, s.NeverBootstraps, known.IsBound),
+	return hash(s.Incarnation, binary.BigEndian.Uint64(s.Fingerprint[:]), uint64(s.Begins), flags(s.NeverBootstraps, known.IsBound),
 		uint64(d.Term()), hashOfText(d.VotedFor()), hashOfText(d.Leader()), uint64(d.Role()),
 		uint64(d.Last()), uint64(d.TermAt(d.Last())), uint64(d.Commit()), uint64(d.Snapshot()),
 		uint64(len(known.KnownMembers)), known.Consent.Attempt)

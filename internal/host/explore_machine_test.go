@@ -120,7 +120,7 @@ func (m *machine) startReplica() {
 	if m.world.scope.admits {
 		config.Admit = func(context.Context, raft.JoinRequest) error { return nil }
 	}
-	settings := stepped.Convert.(func(raft.Config, raft.StateMachine) stepped.Settings)(config, stateless{})
+	settings := stepped.Convert[raft.Config, raft.StateMachine](config, stateless{})
 	t.Configure(&settings.Replica)
 	r := &run{machine: m, tenant: t, appends: map[proto.NodeID]*proto.AppendEntries{}}
 	r.replica = replica.New(settings.Replica, settings.Machine, r)

@@ -105,7 +105,7 @@ func (w *world) allows(kind stepKind, m *machine) bool {
 	case wipe, wipeAndCreate:
 		return m.record.hasReplica || m.record.hasTombstone
 	case found:
-		return runs && isFounder && !d.Settings().AsksToJoin && d.IsNew()
+		return runs && isFounder && d.Settings().Begins != proto.ByAsking && d.IsNew()
 	case addVoter, ensureMember, removeMember:
 		leader := w.leader()
 		if leader == nil {

@@ -120,11 +120,7 @@ func (t *Tenant) isSettled() bool {
 // Directory returns where the replica keeps its files.
 func (t *Tenant) Directory() replica.Directory { return t.directory }
 
-// Configure completes the settings of a node with Join and with these Peers.
-//
-// Each replica begins with Join, so a group is bootstrapped only when all its initial members agree that none exists. One that
-// has been a member needs neither setting, and drops them unless its start was asked for. Otherwise a replica that was removed
-// would ask to be added again whenever its host starts.
+// Configure completes the settings of a node with these Peers.
 func (t *Tenant) Configure(s *replica.Settings) {
 	s.Budgets, s.LogCeiling, s.Procedures.SharedAddress = t.host.Budgets, t.logCeiling, t.sharedAddress
 	s.SendNotices, s.SetMembers, s.Driver.Balances = t.host.sendNotices, t.SetMembers, t.host.settings.BalanceLeaders
@@ -137,16 +133,32 @@ func (t *Tenant) Configure(s *replica.Settings) {
 	if t.Group != 0 && t.IsNew() && len(t.label.peers) > 1 {
 		s.Driver.HostHasListened = t.host.hasListened
 	}
-	if t.isSettled() {
-		s.Core.Join, s.Core.AsksToJoin, s.Driver.AsksToVote, s.Procedures.Join = false, false, false, false
-		s.Driver.Peers, s.Procedures.Peers, s.RequireExisting = nil, nil, true
-		s.Procedures.HasWaited = len(t.label.peers) == 0 // so Node.Found may be repeated
-	}
-	s.Procedures.MayHaveLostDisk = s.Procedures.Join && len(t.label.peers) == 0 && t.label.generation == 1 // a deleted one does not return unasked
-	s.Core.IsInvited = s.Core.Join && len(t.label.peers) == 0 && t.origin != byCreate
 	s.Core.Repairs = s.Core.Repairs && (t.isAsked() || t.removedAt() == 0) // no leader would agree
 	s.Procedures.IsHosted, s.Core.GivenUp = true, t.label.givenUp()
-	s.Driver.AsksToVote = s.Driver.AsksToVote && !t.label.replacesLostDisk
+	begins := t.beginning()
+	if !begins.Joins() {
+		s.Driver.Peers, s.Procedures.Peers, s.RequireExisting = nil, nil, true
+	}
+	s.Procedures.MayHaveLostDisk = begins.Joins() && begins != proto.ByAsking && t.label.generation == 1 // a deleted one does not return unasked
+	s.Begin(begins)
+}
+
+// beginning returns how the replica comes to its place. Each joins at first, so a group is bootstrapped only when all its initial members
+// agree that none exists. One that has been a member does not, unless its start was asked for. Otherwise a replica that was removed
+// would ask to be added again whenever its host starts.
+func (t *Tenant) beginning() proto.Beginning {
+	switch isSettled, hasPeers := t.isSettled(), len(t.label.peers) > 0; {
+	case isSettled && hasPeers:
+		return proto.AsMember
+	case isSettled:
+		return proto.AsEarlierWaiter
+	case hasPeers:
+		return proto.ByAsking
+	case t.origin == byCreate:
+		return proto.ByWaiting
+	default:
+		return proto.ByInvitation
+	}
 }
 
 func (t *Tenant) storage() *store.HostedStorage {

@@ -70,7 +70,7 @@ func (p *rejoin) Step(m *StepContext) Action {
 func (p *rejoin) afterRemoval(m *StepContext, err error) Action {
 	j := p.joining
 	switch {
-	case !m.Join:
+	case !m.Begins.Joins():
 		m.emit(driver.NodeFailed{Err: fmt.Errorf("%w: %s; to have it added again, start it with Join", proto.ErrRemoved, proto.ErrorText(err))})
 		return fail(err)
 	case len(m.Peers) > 0:

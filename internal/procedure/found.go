@@ -153,7 +153,7 @@ func isFinalRefusal(err error) bool {
 // takes part in one bootstrap only. So a list must be a majority.
 func (p *bootstrapCluster) absentPeers(m *StepContext) ([]proto.Member, error) {
 	switch {
-	case len(m.Peers) == 0 && (m.Join || m.HasWaited):
+	case len(m.Peers) == 0 && m.Begins != proto.AsMember:
 		return nil, nil
 	case !m.isInitialMember():
 		return nil, fmt.Errorf("%w of node %q: Found needs a node that is among its own Peers, or has Join and no Peers", proto.ErrConfig, m.Self.ID)

@@ -12,7 +12,7 @@ import (
 // Such a node has no header, so it cannot call another. It waits for its next disk as long as for any member.
 func TestFoundIsRefusedBetweenTwoDisks(t *testing.T) {
 	settings := &Settings{
-		Self: proto.Member{ID: "b", Address: "b:1"}, Join: true, ElectionTimeout: time.Second,
+		Self: proto.Member{ID: "b", Address: "b:1"}, Begins: proto.ByWaiting, ElectionTimeout: time.Second,
 		CheckAddress: func(string, []string) error { return nil },
 	}
 	found := NewFound([]proto.Member{{ID: "a", Address: "a:1"}, settings.Self}, false)

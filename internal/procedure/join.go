@@ -23,7 +23,7 @@ func ForStartup(s *Settings, returning *proto.Ticket, hasPublishedMetadata bool)
 	if returning != nil {
 		steps = append(steps, newRejoin(s, returning))
 	}
-	if s.Join && len(s.Peers) > 0 || s.isInitialMember() {
+	if s.Begins == proto.ByAsking || s.isInitialMember() {
 		steps = append(steps, newJoinCluster(s))
 	}
 	if !hasPublishedMetadata && (s.Self.Priority > 0 || len(s.Self.Metadata) > 0) {
@@ -56,7 +56,7 @@ type joinCluster struct {
 
 func newJoinCluster(s *Settings) *joinCluster {
 	return &joinCluster{
-		request:        proto.JoinCall{Member: proto.MergeMember(s.Self, proto.Member{Role: proto.Voter}), Cluster: s.Cluster, KeepsRole: s.ReplacesLostDisk, OnlyLooks: !s.Join},
+		request:        proto.JoinCall{Member: proto.MergeMember(s.Self, proto.Member{Role: proto.Voter}), Cluster: s.Cluster, KeepsRole: s.ReplacesLostDisk, OnlyLooks: !s.Begins.Joins()},
 		initialMembers: newInitialMembers(s),
 	}
 }

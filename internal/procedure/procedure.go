@@ -28,8 +28,7 @@ type Settings struct {
 	Cluster           string
 	Group             proto.GroupID
 	Peers             map[proto.NodeID]string
-	Join              bool
-	HasWaited         bool // it has dropped Join as a member, and had no Peers
+	Begins            proto.Beginning
 	ReplacesLostDisk  bool // it asks to join only as the member that it was
 	MayHaveLostDisk   bool // it has no Peers, and does that once a leader misses it
 	IsHosted          bool // no supervisor restarts it if it stops

@@ -173,7 +173,7 @@ func survivingCore(storage store.Storage) (*core.Core, error) {
 	hard := state.HardState
 	c, err := core.New(core.Settings{
 		ID: hard.ID, Fingerprint: hard.Fingerprint, Incarnation: hard.Incarnation, ElectionTimeout: 1,
-		Join: len(hard.Configurations) == 0, // it waits to be added
+		Begins: proto.BeginningOf(len(hard.Configurations) == 0, false), // it waits to be added
 	}, state, 0, 0)
 	if err != nil {
 		return nil, err

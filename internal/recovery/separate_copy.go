@@ -42,7 +42,7 @@ func SeparateCopy(ctx context.Context, storage store.Storage, as StartSettings) 
 		return unchanged, KeptCluster, nil // it is empty, or the replica says why it cannot start
 	}
 	c, err := core.New(core.Settings{
-		ID: as.ID, Address: as.Address, Cluster: as.Cluster, Join: true,
+		ID: as.ID, Address: as.Address, Cluster: as.Cluster, Begins: proto.ByWaiting,
 		Fingerprint: hard.Fingerprint, Incarnation: hard.Incarnation, ElectionTimeout: 1,
 	}, state, 0, 0)
 	if err != nil {

@@ -322,7 +322,7 @@ func TestSessionsOfAStateMachineThatIsAhead(t *testing.T) {
 	recovered := func(applied, snapshot proto.Index) (*session.Table, *driver.Driver, error) {
 		stored, err := storage.Load()
 		require.NoError(t, err)
-		c, err := core.New(core.Settings{ID: "a", Join: true, DurableMachine: true, ElectionTimeout: 1}, stored, 0, 0)
+		c, err := core.New(core.Settings{ID: "a", Begins: proto.ByWaiting, DurableMachine: true, ElectionTimeout: 1}, stored, 0, 0)
 		require.NoError(t, err)
 		if snapshot > 0 {
 			require.NoError(t, c.Install(0, proto.SnapshotMetadata{Index: snapshot, Term: 1}))

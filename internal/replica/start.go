@@ -116,11 +116,15 @@ func (r *Replica) Serve() {
 	r.env.Wake()
 }
 
+// Begin tells all layers how the node comes to its place. One that asks only as the member that it was asks for no vote.
+func (s *Settings) Begin(b proto.Beginning) {
+	s.Core.Begins, s.Procedures.Begins, s.Driver.AsksToVote = b, b, b == proto.ByAsking && !s.Procedures.ReplacesLostDisk
+}
+
 // withTicket returns the settings for the disk that follows a repair, or s if there is no ticket.
 func (s Settings) withTicket(returning *proto.Ticket) Settings {
 	if returning != nil {
-		s.Core.Join, s.Core.AsksToJoin, s.Core.Founding = true, true, returning.Founding
-		s.Core.IsInvited = false
+		s.Core.Begins, s.Core.Founding = proto.ByAsking, returning.Founding
 		s.Driver.ReturnsAs = returning.Slot(s.Core.ID).Role
 		s.Driver.Peers, s.Driver.TicketAddresses = returning.PeersOf(s.Core.ID, s.Driver.Peers), returning.PeersOf(s.Core.ID, nil)
 	}
@@ -169,7 +173,7 @@ func (r *Replica) saveFirstState(storage store.Storage, returning *proto.Ticket)
 		batch.HardState.Fingerprint = returning.Fingerprint // the state machine fits no other cluster
 		known = r.inheritedRecord()
 		known.LastUse = r.settings.Core.NameAndAddress() // so that a copy does not return in its place
-	case r.settings.Core.IsInvited && r.settings.Invitation != nil: // so that it knows whom to ask, even if it crashes before it answers
+	case r.settings.Core.Begins == proto.ByInvitation && r.settings.Invitation != nil: // so that it knows whom to ask, even if it crashes before it answers
 		known = *r.settings.Invitation
 	}
 	known.IsWitness = r.settings.Witness

@@ -172,3 +172,17 @@ func (t *Turn) DescribeStall() string {
 func Without(ids []proto.NodeID, id proto.NodeID) []proto.NodeID {
 	return slices.DeleteFunc(slices.Clone(ids), func(other proto.NodeID) bool { return other == id })
 }
+
+// Inviter returns whom an invited node can ask whether it is still wanted, or the zero value.
+func (t *Turn) Inviter() proto.Member {
+	if t.Settings().Begins != proto.ByInvitation {
+		return proto.Member{}
+	}
+	return proto.Member{ID: t.Learned().Inviter, Address: t.Learned().InviterAddress}
+}
+
+// MayBeUnwanted reports whether this node should ask for a dismissal, because its log does not give it the place that it had or was offered.
+func (t *Turn) MayBeUnwanted() bool {
+	isLeftOut := t.Configuration().Index > 0 && t.Configuration().Slot(t.ID()).ID == ""
+	return t.Inviter().ID != "" || isLeftOut && (t.HasBelonged() && !t.IsRemoved() || t.Settings().Begins == proto.ByInvitation)
+}

@@ -172,7 +172,7 @@ func (p *Peers) IsOutdated(t *part.Turn, revision uint64) bool {
 func (p *Peers) Addresses(t *part.Turn, revision uint64, newcomers []proto.Member) map[proto.NodeID]string {
 	v := addresses.View{
 		Configurations: slices.Collect(t.KnownConfigurations), Reconfigured: t.Reconfigured() + revision, Surveyed: p.survey.asking,
-		Newcomers: newcomers, MayAskToJoin: t.Settings().Join, Ticket: p.settings.TicketAddresses,
+		Newcomers: newcomers, MayAskToJoin: t.Settings().Begins.Joins(), Ticket: p.settings.TicketAddresses,
 	}
 	for _, f := range t.Followers {
 		v.Followers = append(v.Followers, f.ID())

@@ -12,7 +12,7 @@ import (
 
 // Nodes of other clusters call a node that waits to be added. What it records about them is bounded.
 func TestWaitingNodeBoundsItsRecordOfCallers(t *testing.T) {
-	c, err := core.New(core.Settings{ID: "a", Join: true, ElectionTimeout: 1}, proto.StorageState{}, 0, 0)
+	c, err := core.New(core.Settings{ID: "a", Begins: proto.ByWaiting, ElectionTimeout: 1}, proto.StorageState{}, 0, 0)
 	require.NoError(t, err)
 	turn := &part.Turn{State: &c.State}
 	p := New(turn, Settings{})

@@ -35,7 +35,7 @@ func Start(settings Settings, host Host) (*Node, error) {
 		return nil, err
 	}
 	n := &Node{host: host, storage: storage, appends: map[proto.NodeID]*proto.AppendEntries{}}
-	settings.Replica.Procedures.Join = false // the host adds the members
+	settings.Replica.Procedures.Begins = proto.AsMember // the host adds the members
 	n.replica = replica.New(settings.Replica, settings.Machine, n)
 	if _, err := n.replica.Start(context.Background(), storage, nil); err != nil {
 		return nil, err

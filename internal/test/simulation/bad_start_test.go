@@ -64,7 +64,9 @@ func (m *badStart) prepare(random *rand.Rand) (err error) {
 		return err
 	}
 	state, err := m.storage.Load()
-	m.settings.Core.Join = m.settings.Core.Join || state.HardState.Removed
+	if state.HardState.Removed && !m.settings.Core.Begins.Joins() {
+		m.settings.Core.Begins = proto.ByWaiting
+	}
 	m.settings.Driver.StopOnDivergence = false // that refusal would come before the one for the mistake
 	for name := range m.disk.Files() {
 		// The state machine can be judged only while no restore or trial is unfinished.
@@ -78,7 +80,7 @@ func (m *badStart) prepare(random *rand.Rand) (err error) {
 		m.machine.Sync = m.machine.AppliedIndex
 	}
 	switch p := random.IntN(8); {
-	case m.settings.Witness && p < 6 || p == 7 && m.settings.Core.Join && m.settings.Driver.WitnessBytes > 0:
+	case m.settings.Witness && p < 6 || p == 7 && m.settings.Core.Begins.Joins() && m.settings.Driver.WitnessBytes > 0:
 		m.settings.Witness, m.refusal = !m.settings.Witness, "to convert it"
 	case p < 2 && state.Compacted.Index > 0:
 		for _, name := range append(snapshots, "data/snapshots/checkpoint") {

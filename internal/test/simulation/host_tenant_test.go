@@ -94,7 +94,6 @@ func (n *node) runTenant(answers []error) {
 		return
 	}
 	s, peers := n.replicaSettings(), t.Peers()
-	s.Core.AsksToJoin, s.Driver.AsksToVote = len(peers) > 0, len(peers) > 0
 	s.Driver.Peers, s.Procedures.Peers = peers, peers
 	t.Configure(&s)
 	e := tenantEnv{env{n}}

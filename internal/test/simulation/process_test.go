@@ -57,7 +57,7 @@ func (n *node) run(r *replica.Replica, e replica.Env) {
 func (n *node) replicaSettings() replica.Settings {
 	s := replica.Settings{
 		Core: core.Settings{
-			ID: n.id, Address: n.address, Cluster: n.settings.cluster, Join: n.joins, Repairs: n.settings.repairs,
+			ID: n.id, Address: n.address, Cluster: n.settings.cluster, Repairs: n.settings.repairs,
 			HeartbeatInterval: heartbeatInterval, ElectionTimeout: electionTimeout,
 			MaxBatchBytes: n.settings.batchBytes, MaxInflightBytes: inflightBytes, MaxInflightMessages: n.settings.window,
 			ChunkBytes: n.settings.chunkBytes, Lease: n.settings.lease(),
@@ -71,7 +71,7 @@ func (n *node) replicaSettings() replica.Settings {
 		},
 		Procedures: procedure.Settings{
 			Self: proto.Member{ID: n.id, Address: n.address, Witness: n.isWitness}, Cluster: n.settings.cluster,
-			Join: n.joins, ForwardsAll: n.settings.forwards, HasAdmit: true,
+			ForwardsAll: n.settings.forwards, HasAdmit: true,
 			HeartbeatInterval: heartbeatInterval, ElectionTimeout: electionTimeout, CheckAddress: checkAddress,
 		},
 		Admit:           n.admit,
@@ -80,6 +80,7 @@ func (n *node) replicaSettings() replica.Settings {
 		MaxCommandBytes: max(commandBytes, n.settings.largest) + n.number, MaxSessions: n.settings.maxSessions + n.number%2,
 		SessionReplyBytes: n.settings.sessionBytes, ForwardProposals: n.settings.forwards,
 	}
+	s.Begin(proto.BeginningOf(n.joins, n.settings.allJoin))
 	if n.settings.lacksAdmit {
 		s.Admit, s.Procedures.HasAdmit = nil, false
 	}
@@ -93,7 +94,7 @@ func (n *node) replicaSettings() replica.Settings {
 		s.Procedures.Peers = n.simulation.peers
 	}
 	if n.settings.allJoin {
-		s.Core.AsksToJoin, s.Driver.AsksToVote, s.Procedures.Peers = true, true, n.simulation.peers
+		s.Procedures.Peers = n.simulation.peers
 		maps.DeleteFunc(s.Driver.Peers, func(id proto.NodeID, _ string) bool { return n.simulation.peers[id] == "" && !n.hasNewAddresses })
 	}
 	return s
