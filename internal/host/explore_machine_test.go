@@ -150,7 +150,7 @@ func (m *machine) endRun(err error) {
 	r.replica.Release()
 	r.tenant.End(err)
 	if m.world.scope.sleeps { // other groups would keep the links alive
-		r.tenant.SetMembers(proto.SortedKeys(m.world.scope.founders))
+		r.tenant.SetMembers(proto.SortedKeys(m.world.scope.founders), "", proto.Configuration{})
 	}
 	m.run = nil
 }

@@ -67,7 +67,7 @@ func createdLater(w *world) {
 		if _, err := m.host.Create(group+1, nil); err != nil {
 			w.judge.failf("%v", err)
 		}
-		m.opening.SetMembers(proto.SortedKeys(w.scope.founders))
+		m.opening.SetMembers(proto.SortedKeys(w.scope.founders), "", proto.Configuration{})
 		m.opening = nil // it only gives the host its peers
 	}
 	w.now += 4 * electionTimeout

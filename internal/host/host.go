@@ -118,7 +118,7 @@ func Open(settings Settings, env Env) (*Host, error) {
 		pulses: pulses{
 			exchange: pulse.New(pulse.Settings{HeartbeatInterval: settings.HeartbeatInterval, ElectionTimeout: settings.ElectionTimeout, MaxGroups: settings.MaxGroups}, settings.Random),
 			prober:   reach.New(reach.Settings{HeartbeatInterval: settings.HeartbeatInterval, ElectionTimeout: settings.ElectionTimeout}),
-			rolls:    map[proto.NodeID]*roll{}, lost: map[proto.NodeID]bool{}, shared: map[proto.NodeID]int{},
+			rolls:    map[proto.NodeID]*roll{}, lost: map[proto.NodeID]bool{}, shared: map[proto.NodeID]int{}, needed: map[proto.NodeID]int{},
 		},
 	}
 	h.Budgets.Host.Store(&replica.HostState{Links: h.pulses.exchange.Links()})

@@ -8,7 +8,7 @@ import (
 	"github.com/raft/raft/internal/reach"
 )
 
-// A host probes the peers that get its pulses, once for all groups.
+// A host probes the peers that get its pulses, once for all groups. A link rests while none of them needs it.
 
 // advanceProbes returns the probes that are due, and whether the replicas should look at the links. A sleeping group goes on
 // sleeping then, unless a follower has news for its leader. The lock of the pulses is held.

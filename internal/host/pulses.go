@@ -20,7 +20,8 @@ type pulses struct {
 	prober        reach.Prober
 	reach         reach.Table          // a copy of the prober's, for the replicas
 	shared        map[proto.NodeID]int // how many groups have each peer as a member
-	sharing       []proto.NodeID       // those peers, as the exchange knows them; never changed
+	needed        map[proto.NodeID]int // how many need the link to each, see [reach.Seat.Needs]
+	sharing       []proto.NodeID       // the shared peers, as the exchange knows them; never changed
 	hasOtherPeers bool                 // than the exchange knows
 	rolls         map[proto.NodeID]*roll
 	lost          map[proto.NodeID]bool // for the log
@@ -222,36 +223,43 @@ func (h *Host) SetDraining(isDraining bool) {
 // IsDraining reports what was last set.
 func (h *Host) IsDraining() bool { return h.Budgets.Host.Load().IsDraining }
 
-// SetMembers records who belongs to the replica's group. The members of all groups get pulses, except those of a
-// running replica of group 0, which may be plain nodes. The slice must not change afterwards.
-func (t *Tenant) SetMembers(members []proto.NodeID) {
+// SetMembers records who belongs to the replica's group, and whose links it needs. The members of all groups get pulses, except
+// those of a running replica of group 0, which may be plain nodes. The slice must not change afterwards.
+func (t *Tenant) SetMembers(members []proto.NodeID, leader proto.NodeID, c proto.Configuration) {
 	if t.Group == 0 {
 		members = nil
 	}
-	t.pulseTo(members)
+	t.pulseTo(members, reach.Seat{Self: t.host.settings.ID, Leader: leader, Voters: c}.Needs())
 }
 
-// pulseTo replaces the hosts that get pulses for the sake of this tenant.
-func (t *Tenant) pulseTo(members []proto.NodeID) {
+// pulseTo replaces the hosts that get pulses and probes for the sake of this tenant.
+func (t *Tenant) pulseTo(members, needed []proto.NodeID) {
 	h, p := t.host, &t.host.pulses
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	count := func(ids []proto.NodeID, change int) {
-		for _, id := range ids {
-			before := len(p.shared)
-			if p.shared[id] += change; p.shared[id] == 0 || id == h.settings.ID {
-				delete(p.shared, id)
+	recount := func(counts map[proto.NodeID]int, from, to []proto.NodeID) (hasOtherPeers bool) {
+		count := func(ids []proto.NodeID, change int) {
+			for _, id := range ids {
+				before := len(counts)
+				if counts[id] += change; counts[id] == 0 || id == h.settings.ID {
+					delete(counts, id)
+				}
+				hasOtherPeers = hasOtherPeers || len(counts) != before
 			}
-			p.hasOtherPeers = p.hasOtherPeers || len(p.shared) != before
 		}
+		count(to, 1)
+		count(from, -1)
+		return hasOtherPeers
+	}
+	if recount(p.needed, t.needed, needed) {
+		p.prober.SetNeeded(h.env.Now(), proto.SortedKeys(p.needed))
 	}
 	hadPeers := len(p.shared) > 0
-	count(members, 1)
-	count(t.members, -1)
+	p.hasOtherPeers = recount(p.shared, t.members, members) || p.hasOtherPeers
 	if hasPeers := len(p.shared) > 0; hasPeers != hadPeers {
 		h.setHasPeers(hasPeers)
 	}
-	t.members = members
+	t.members, t.needed = members, needed
 	if p.hasOtherPeers {
 		h.env.WakePulser()
 	}

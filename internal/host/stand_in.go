@@ -31,14 +31,14 @@ func (t *Tenant) standIn() {
 		}
 	}
 	t.UpdatePeers(addresses)
-	t.pulseTo(proto.SortedKeys(addresses))
+	t.pulseTo(proto.SortedKeys(addresses), nil)
 }
 
 // withdraw ends the pulses of a tenant, and drops its addresses and its entry in the roster.
 func (t *Tenant) withdraw() {
 	t.editRoster(nil)
 	t.UpdatePeers(nil)
-	t.pulseTo(nil)
+	t.pulseTo(nil, nil)
 }
 
 // groupsWith returns the groups that have elected a leader, and have a peer as a member. The lock of the pulses is held.

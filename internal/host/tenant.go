@@ -47,6 +47,7 @@ type Tenant struct {
 	addresses    map[proto.NodeID]string // what the replica wishes; guarded by the book's mu
 	findings     rosterFindings          // guarded by the lock of the rosters
 	members      []proto.NodeID          // guarded by the lock of the pulses
+	needed       []proto.NodeID          // likewise
 
 	mu        sync.Mutex // guards what follows
 	forwarded budget.Loan

@@ -12,6 +12,9 @@ import (
 
 // A round begins with a padded probe. If that fails, or is too slow for a heartbeat, a bare one follows. Its result tells a
 // slow link from a distant peer, and lost packets from a peer that is down.
+//
+// A link that works rests unless it is needed, see [Seat.Needs]. None rests while a needed one fails or is slow, because the others
+// may have to stand in for it.
 
 // Times, in election timeouts.
 const (
@@ -30,6 +33,8 @@ type Prober struct {
 	settings Settings
 	table    Table
 	rounds   []round // one for each link
+	needed   []proto.NodeID
+	turnAt   time.Duration // when a resting link has its next turn
 	serial   uint64
 	alarm    time.Duration
 }
@@ -40,6 +45,7 @@ type round struct {
 	pause          time.Duration // after the last failure
 	call           uint64        // the serial of the one under way; 0: none
 	padded         *result       // of this round, if the bare probe is next or under way
+	hasTurn        bool          // its next round takes place even if it is not needed
 
 	reachedAt, failingSince time.Duration // reachedAt is 0 while no probe was answered
 	vouchedBy               proto.NodeID
@@ -82,6 +88,9 @@ func (p *Prober) SetPeers(now time.Duration, peers []proto.NodeID) {
 	p.table, p.rounds, p.alarm = table, rounds, now
 }
 
+// SetNeeded replaces the peers whose links never rest. They are sorted.
+func (p *Prober) SetNeeded(now time.Duration, peers []proto.NodeID) { p.needed, p.alarm = peers, now }
+
 func (p *Prober) indexOf(peer proto.NodeID) int {
 	return slices.IndexFunc(p.table, func(l Link) bool { return l.Peer == peer })
 }
@@ -100,9 +109,11 @@ func (p *Prober) Tick(now time.Duration) (calls []Call) {
 			}
 		}
 	}
+	p.takeTurn(now)
+	mayRest := !hasNewLoss && p.neededLinksWork()
 	for i := range p.table {
 		switch r := &p.rounds[i]; {
-		case r.call != 0:
+		case r.call != 0 || mayRest && p.isSpare(i):
 		case now >= r.dueAt || hasNewLoss && p.table[i].Failure == "": // the others may know more of a lost peer
 			calls = append(calls, p.call(now, i))
 		default:
@@ -110,6 +121,52 @@ func (p *Prober) Tick(now time.Duration) (calls []Call) {
 		}
 	}
 	return calls
+}
+
+// works reports whether the last probe of a link was answered, and fast.
+func (p *Prober) works(i int) bool {
+	l := &p.table[i]
+	return l.wasReached && l.Failure == "" && p.rounds[i].padded == nil && l.took < p.settings.HeartbeatInterval
+}
+
+func (p *Prober) isNeeded(i int) bool {
+	_, isNeeded := slices.BinarySearch(p.needed, p.table[i].Peer)
+	return isNeeded
+}
+
+func (p *Prober) isSpare(i int) bool { return p.works(i) && !p.isNeeded(i) && !p.rounds[i].hasTurn }
+
+func (p *Prober) neededLinksWork() bool {
+	for i := range p.table {
+		if p.isNeeded(i) && !p.works(i) {
+			return false
+		}
+	}
+	return true
+}
+
+// takeTurn gives a round in each period to the link that has rested longest, so that an operator learns of a bad one before it is
+// needed. An end that needs only a leader takes no turns, or each voter would get the probes of all learners.
+func (p *Prober) takeTurn(now time.Duration) {
+	if now < p.turnAt || len(p.needed) < 2 {
+		return
+	}
+	p.turnAt = p.nextPeriod(now)
+	var longest *round
+	for i := range p.rounds {
+		if r := &p.rounds[i]; p.isSpare(i) && (longest == nil || r.reachedAt < longest.reachedAt) {
+			longest = r
+		}
+	}
+	if longest != nil {
+		longest.hasTurn = true
+	}
+}
+
+// nextPeriod makes all probes leave together, so that the process wakes once.
+func (p *Prober) nextPeriod(now time.Duration) time.Duration {
+	period := periodTimeouts * p.settings.ElectionTimeout
+	return now - now%period + period
 }
 
 var padding [proto.ProbeBytes]byte
@@ -125,7 +182,7 @@ func (p *Prober) call(now time.Duration, i int) Call {
 		}
 	}
 	p.serial++
-	r.call = p.serial
+	r.call, r.hasTurn = p.serial, false
 	return Call{To: p.table[i].Peer, Payload: probe.Marshal(), Timeout: timeout, serial: p.serial, sentAt: now}
 }
 
@@ -173,10 +230,9 @@ func (p *Prober) End(now time.Duration, c Call, response proto.PeerResponse, err
 }
 
 func (p *Prober) succeed(now time.Duration, i int, took time.Duration) {
-	r, period := &p.rounds[i], periodTimeouts*p.settings.ElectionTimeout
+	r := &p.rounds[i]
 	p.table[i] = Link{Peer: p.table[i].Peer, wasReached: true, took: took}
-	r.dueAt = now - now%period + period // all probes leave together, so the process wakes once
-	r.pause, r.vouchedBy, r.isReported = 0, "", false
+	r.dueAt, r.pause, r.vouchedBy, r.isReported = p.nextPeriod(now), 0, "", false
 }
 
 func (p *Prober) fail(now time.Duration, i int, failure string) {

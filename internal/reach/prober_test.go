@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -14,20 +15,22 @@ import (
 
 const timeout = 500 * time.Millisecond
 
-// mesh is three probers. way says how long a probe and its answer take, or why they fail.
+// mesh is the probers of voters, under the leader a. way says how long a probe and its answer take, or why they fail.
 type mesh struct {
 	now     time.Duration
+	ids     []proto.NodeID
 	probers map[proto.NodeID]*Prober
 	way     func(from, to proto.NodeID, size int) (time.Duration, error)
 	ends    map[time.Duration][]func()
 }
 
-var abc = []proto.NodeID{"a", "b", "c"}
-
-func newMesh() *mesh {
+func newMesh(voters int) *mesh {
 	m := &mesh{probers: map[proto.NodeID]*Prober{}, ends: map[time.Duration][]func(){}}
 	m.harm(func(proto.NodeID, proto.NodeID, int) bool { return false }, 0, nil)
-	for _, id := range abc {
+	for i := range voters {
+		m.ids = append(m.ids, proto.NodeID('a'+rune(i)))
+	}
+	for _, id := range m.ids {
 		m.start(id)
 	}
 	return m
@@ -35,7 +38,8 @@ func newMesh() *mesh {
 
 func (m *mesh) start(id proto.NodeID) {
 	p := New(Settings{timeout / 5, timeout})
-	p.SetPeers(m.now, slices.DeleteFunc(slices.Clone(abc), func(peer proto.NodeID) bool { return peer == id }))
+	p.SetPeers(m.now, slices.DeleteFunc(slices.Clone(m.ids), func(peer proto.NodeID) bool { return peer == id }))
+	p.SetNeeded(m.now, m.seatOf(id).Needs())
 	m.probers[id] = &p
 }
 
@@ -54,7 +58,7 @@ func (m *mesh) pass(d time.Duration, each ...func()) {
 		for _, end := range m.ends[m.now] {
 			end()
 		}
-		for _, id := range abc {
+		for _, id := range m.ids {
 			if p := m.probers[id]; m.now >= p.Alarm() {
 				calls := p.Tick(m.now)
 				for _, c := range calls {
@@ -81,14 +85,18 @@ func (m *mesh) send(from proto.NodeID, c Call) {
 	m.ends[m.now+takes] = append(m.ends[m.now+takes], func() { p.End(m.now, c, response, err) })
 }
 
-func seatOf(id proto.NodeID) Seat {
-	return Seat{Self: id, Leader: "a", Voters: proto.Configuration{Incoming: abc}}
+func (m *mesh) seatOf(id proto.NodeID) Seat {
+	c := proto.Configuration{Incoming: m.ids}
+	for _, id := range m.ids {
+		c.Members = append(c.Members, proto.Member{ID: id, Role: proto.Voter})
+	}
+	return Seat{Self: id, Leader: "a", Voters: c}
 }
 
-// cutOff returns the members that are, under the leader a.
+// cutOff returns the members that are.
 func (m *mesh) cutOff() (ids string) {
-	for _, id := range abc {
-		if m.probers[id].Table().CutOff(seatOf(id)) != "" {
+	for _, id := range m.ids {
+		if m.probers[id].Table().CutOff(m.seatOf(id)) != "" {
 			ids += string(id)
 		}
 	}
@@ -102,7 +110,7 @@ func around(id proto.NodeID) func(from, to proto.NodeID, _ int) bool {
 // Otherwise each step of a rolling update would make the other members unready.
 func TestRestartOfAFollowerCutsOffNoOther(t *testing.T) {
 	for down := timeout / 2; down < 20*timeout; down += 330 * time.Millisecond {
-		m := newMesh()
+		m := newMesh(3)
 		onlyC := func() { require.Contains(t, []string{"", "c"}, m.cutOff(), "at %v, down for %v", m.now, down) }
 		m.pass(down / 3)
 		m.harm(around("c"), time.Millisecond, proto.ErrUnreachable)
@@ -115,7 +123,7 @@ func TestRestartOfAFollowerCutsOffNoOther(t *testing.T) {
 }
 
 func TestMemberThatStartsWithoutALinkIsNeverReady(t *testing.T) {
-	m := newMesh()
+	m := newMesh(3)
 	m.pass(timeout)
 	m.harm(func(from, to proto.NodeID, _ int) bool { return from == "c" && to == "b" }, time.Hour, nil)
 	m.start("c")
@@ -123,9 +131,78 @@ func TestMemberThatStartsWithoutALinkIsNeverReady(t *testing.T) {
 }
 
 func TestTransportThatForwardsNothingCutsOffNobody(t *testing.T) {
-	m := newMesh()
+	m := newMesh(3)
 	m.harm(func(proto.NodeID, proto.NodeID, int) bool { return true }, time.Millisecond, errors.New("not implemented"))
 	m.pass(timeout)
 	m.pass(20*timeout, func() { require.Empty(t, m.cutOff()) })
-	require.Zero(t, m.probers["b"].Table().Delay(seatOf("b")), "it has no measure, and is not unreachable either")
+	require.Zero(t, m.probers["b"].Table().Delay(m.seatOf("b")), "it has no measure, and is not unreachable either")
+}
+
+func TestNeeds(t *testing.T) {
+	ids := func(letters string) (ids []proto.NodeID) {
+		for _, letter := range letters {
+			ids = append(ids, proto.NodeID(letter))
+		}
+		return ids
+	}
+	for _, c := range []struct{ self, leader, incoming, outgoing, want string }{
+		{"b", "a", "ab", "", "a"},
+		{"b", "a", "abc", "", "ac"},
+		{"b", "a", "abcdefg", "", "acde"},
+		{"f", "a", "abcdefg", "", "abcg"},
+		{"x", "a", "abcdefg", "", "a"},
+		{"x", "", "abc", "", "abc"},
+		{"a", "a", "abc", "", "bcx"},
+		{"b", "a", "abcde", "fghij", "acdfgh"},
+	} {
+		voters := proto.Configuration{Incoming: ids(c.incoming), Outgoing: ids(c.outgoing)}
+		for _, id := range ids(c.incoming + c.outgoing + "x") {
+			voters.Members = append(voters.Members, proto.Member{ID: id})
+		}
+		require.Equal(t, ids(c.want), Seat{proto.NodeID(c.self), proto.NodeID(c.leader), voters}.Needs(), "%+v", c)
+	}
+}
+
+func links(from, to string) func(proto.NodeID, proto.NodeID, int) bool {
+	return func(a, b proto.NodeID, _ int) bool {
+		return strings.Contains(from, string(a)) && strings.Contains(to, string(b))
+	}
+}
+
+// Among eleven voters b needs a, and c to g. Its links to h, i, j and k rest when they break.
+func TestVoterOfManyIsCutOffInTime(t *testing.T) {
+	for name, leaderLacks := range map[string]string{"the leader reaches all": "", "the leader does not": "ghijk"} {
+		for phase := time.Duration(0); phase < periodTimeouts*timeout; phase += 3 * timeout {
+			m := newMesh(11)
+			m.pass(periodTimeouts*timeout + phase + 10*time.Millisecond)
+			m.harm(func(from, to proto.NodeID, size int) bool {
+				return links("b", "ghijk")(from, to, size) || links("a", leaderLacks)(from, to, size)
+			}, time.Hour, nil)
+			m.pass(16 * timeout)
+			for range 6 {
+				require.Equal(t, "b", m.cutOff(), "%s, at %v", name, m.now)
+				m.pass(timeout)
+			}
+		}
+	}
+}
+
+func TestRestingLinkThatBreaksIsFound(t *testing.T) {
+	m := newMesh(9)
+	m.pass(timeout)
+	m.harm(func(from, to proto.NodeID, size int) bool { return from == "b" && to == "i" && size > 1400 }, time.Hour, nil)
+	m.pass((3*periodTimeouts + lossTimeouts) * timeout)
+	require.Contains(t, m.probers["b"].Table().To("i").Finding(), "MTU")
+	require.Empty(t, m.cutOff())
+}
+
+// A leader would otherwise hand over to it for the sake of times that no longer hold.
+func TestRestingLinksAreTimedOnceTheNeededAreSlow(t *testing.T) {
+	m := newMesh(9)
+	m.pass(timeout)
+	m.harm(links("b", "acdefghi"), timeout/4, nil)
+	m.pass(periodTimeouts * timeout)
+	for _, l := range m.probers["b"].Table() {
+		require.Equal(t, timeout/4, l.took, l.Peer)
+	}
 }

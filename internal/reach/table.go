@@ -6,7 +6,7 @@
 // its groups, so sleeping groups take no part.
 //
 //   - prober.go: when probes are sent, and what their results mean.
-//   - table.go: what follows for a member of a group.
+//   - table.go: which links a member of a group needs, and what follows for it.
 package reach
 
 import (
@@ -60,6 +60,29 @@ func (t Table) To(peer proto.NodeID) Link {
 type Seat struct {
 	Self, Leader proto.NodeID
 	Voters       proto.Configuration // only its voters count
+}
+
+// Needs returns the peers whose links decide whether the member is cut off, sorted. A learner needs its leader. A voter also needs
+// a majority without that leader, and takes the voters after itself, so that all get as many probes. Without a leader any voter may
+// become one. A leader needs all members, so that it can say what is wrong with them.
+func (s Seat) Needs() []proto.NodeID {
+	peers := []proto.NodeID{s.Leader}
+	switch c := s.Voters; {
+	case s.Leader == s.Self:
+		for _, m := range c.Members {
+			peers = append(peers, m.ID)
+		}
+	case s.Leader == "":
+		peers = slices.Concat(c.Incoming, c.Outgoing)
+	case c.Votes(s.Self):
+		for _, voters := range [][]proto.NodeID{c.Incoming, c.Outgoing} {
+			at := max(0, slices.Index(voters, s.Self))
+			ring := slices.DeleteFunc(slices.Concat(voters[at:], voters[:at]), func(id proto.NodeID) bool { return id == s.Leader })
+			peers = append(peers, ring[:min(len(voters)/2+1, len(ring))]...)
+		}
+	}
+	slices.Sort(peers)
+	return slices.DeleteFunc(slices.Compact(peers), func(id proto.NodeID) bool { return id == s.Self })
 }
 
 // Delay returns how long a member needs to exchange [proto.ProbeBytes] with a majority, or Never. It returns 0

@@ -110,8 +110,8 @@ type Settings struct {
 	PinLog func(bytes int64)
 	// SendNotices is set with Budgets. It does not block.
 	SendNotices func([]proto.RoutedNotice)
-	// SetMembers is set with Budgets. It gets the members, and those whose disks are being replaced.
-	SetMembers func([]proto.NodeID)
+	// SetMembers is set with Budgets. It gets the members, and those whose disks are being replaced. The rest decides who is probed.
+	SetMembers func(members []proto.NodeID, leader proto.NodeID, c proto.Configuration)
 
 	// ReportCluster is set with Budgets. It gets the cluster of each disk, once its bootstrap is committed.
 	ReportCluster func(proto.ClusterID)
@@ -166,6 +166,7 @@ type diskState struct {
 	leadership   Leadership
 	watched      proto.Term
 	sendsIn      proto.Term
+	probedUnder  proto.NodeID
 	reconfigured uint64   // plus 1, so that the first turn publishes the members
 	fingerprint  [16]byte // to the snapshot store
 }

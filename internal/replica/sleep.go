@@ -70,12 +70,12 @@ func (r *Replica) publishSleep(w *driver.Work, isAsleep bool) {
 	}
 }
 
-// publishMembers tells the host who is to get pulses. Only a turn calls it.
+// publishMembers tells the host who is to get pulses and probes. Only a turn calls it.
 func (r *Replica) publishMembers(v *driver.View) {
-	if r.settings.SetMembers == nil || r.reconfigured == v.Reconfigured+1 {
+	if r.settings.SetMembers == nil || r.reconfigured == v.Reconfigured+1 && r.probedUnder == v.Leader {
 		return
 	}
-	r.reconfigured = v.Reconfigured + 1
+	r.reconfigured, r.probedUnder = v.Reconfigured+1, v.Leader
 	ids := make([]proto.NodeID, 0, len(v.Configuration.Members))
 	for _, m := range v.Configuration.Members {
 		ids = append(ids, m.ID)
@@ -85,7 +85,7 @@ func (r *Replica) publishMembers(v *driver.View) {
 			ids = append(ids, m.ID)
 		}
 	}
-	r.settings.SetMembers(ids)
+	r.settings.SetMembers(ids, v.Leader, v.Configuration)
 }
 
 // shed frees the buffers that only an active replica needs, also those that would return with w.

@@ -83,7 +83,9 @@ func (p *Peers) advanceProbes(t *part.Turn) {
 	s := &p.probes
 	if usesHost := usesProbesOfHost(t); usesHost != s.usesHost || !usesHost && (s.reconfigured != t.Reconfigured() || s.leader != t.Leader()) {
 		s.reconfigured, s.leader, s.usesHost = t.Reconfigured(), t.Leader(), usesHost
-		s.SetPeers(t.Now, p.probed(t))
+		linked, needed := p.probed(t)
+		s.SetPeers(t.Now, linked)
+		s.SetNeeded(t.Now, needed)
 	}
 	if t.Now >= s.Alarm() {
 		for _, call := range s.Tick(t.Now) {
@@ -95,19 +97,15 @@ func (p *Peers) advanceProbes(t *part.Turn) {
 	s.hasLostMajority = !t.Leads() && p.Reach(t).HasLostPeer() && p.Reach(t).HasLostMajority(seatOf(t))
 }
 
-// probed returns the voters and the leader. A leader probes its learners too, so that it can say what is wrong with them.
-func (p *Peers) probed(t *part.Turn) (peers []proto.NodeID) {
+// probed returns the peers that this node needs, and those together with the voters, which it may need next.
+func (p *Peers) probed(t *part.Turn) (linked, needed []proto.NodeID) {
 	if p.probes.usesHost || p.settings.SkipsProbes {
-		return nil
+		return nil, nil
 	}
-	for _, m := range t.Configuration().Members {
-		if t.Leads() || t.Configuration().Votes(m.ID) {
-			peers = append(peers, m.ID)
-		}
-	}
-	peers = part.Without(part.Without(append(peers, t.Leader()), ""), t.ID())
-	slices.Sort(peers)
-	return slices.Compact(peers)
+	needed = seatOf(t).Needs()
+	linked = part.Without(slices.Concat(needed, t.Configuration().Incoming, t.Configuration().Outgoing), t.ID())
+	slices.Sort(linked)
+	return slices.Compact(linked), needed
 }
 
 // NoteProbed records the result of a probe.

@@ -21,5 +21,7 @@ func TestHosted(t *testing.T) {
 		TestLeadershipIsTransferred,
 		TestWipedMemberHeals,
 		TestKilledLeadersAreReplacedAtOnce,
+		TestIdleMemberProbesOnlyThoseThatItNeeds,
+		TestMemberProbesItsNewLeader,
 	)
 }
