@@ -138,7 +138,7 @@ func invitationIn(request proto.PeerRequest, id proto.NodeID) (invitation, bool)
 	}
 	switch r := request.(type) {
 	case *proto.VoteRequest:
-		return invitation{h.From, r.Address, r.Cluster, 0, r.Added == 0}, h.Disk == proto.WhichIncarnation
+		return invitation{h.From, r.Address, r.Cluster, 0, r.Added == 0}, proto.AsksForIncarnation(r)
 	case *proto.Heartbeat: // it states its members and its cluster once a heartbeat has failed
 		incarnation, isListed := proto.FindIncarnation(r.Members, id)
 		return invitation{h.From, r.LeaderAddress, r.Cluster, r.Configuration, false}, isListed && incarnation == h.Disk && r.LeaderAddress != ""

@@ -171,7 +171,7 @@ func leaderContactIn(request proto.PeerRequest) *procedure.LeaderContact {
 	case *proto.Heartbeat:
 		return &procedure.LeaderContact{Header: m.Header, Address: m.LeaderAddress, Commit: m.LeaderCommit}
 	case *proto.VoteRequest:
-		if m.Disk == proto.WhichIncarnation { // this node has a vacancy
+		if proto.AsksForIncarnation(m) { // this node has a vacancy
 			return &procedure.LeaderContact{Header: m.Header, Address: m.Address}
 		}
 	}

@@ -10,10 +10,9 @@ import (
 
 // How a node finds a leader that does not call it: because one of them has moved, or because this node was removed while it was away.
 
-// ping tests the address of a leader with a pre-vote request. No member grants it, because it describes an empty log. A leader
-// answers a stranger with a dismissal.
-func ping(t *part.Turn, id proto.NodeID, incarnation uint64) {
-	question := &proto.VoteRequest{Header: t.Header(id, incarnation), Term: t.Term() + 1, PreVote: true, Address: t.Settings().Address}
+// identify asks a node who it is. That tests its address, and tells it this node's. A leader answers a stranger with a dismissal.
+func identify(t *part.Turn, id proto.NodeID, incarnation uint64) {
+	question := proto.NewIdentify(t.Header(id, incarnation), t.Term(), t.Settings().Address)
 	if question.Fingerprint == [16]byte{} { // it was invited, and has heard no more
 		question.Fingerprint = t.Learned().AskedBy
 	}
@@ -21,7 +20,7 @@ func ping(t *part.Turn, id proto.NodeID, incarnation uint64) {
 }
 
 // noteReportedLeader records the leader that a voter follows. If the log does not know the leader as a voter, it gets no pre-vote request.
-// This node then pings it, so that the leader learns where this node listens, or dismisses it.
+// This node then asks it who it is, so that the leader learns where this node listens, or dismisses it.
 func (p *Peers) noteReportedLeader(t *part.Turn, from proto.NodeID, r *proto.VoteResponse) {
 	if r.Leader == "" || r.LeaderAddress == "" || t.Leader() != "" {
 		return
@@ -33,17 +32,17 @@ func (p *Peers) noteReportedLeader(t *part.Turn, from proto.NodeID, r *proto.Vot
 	}
 	p.reportedLeader = r.Leader
 	if r.Leader != from && !t.Configuration().Votes(r.Leader) {
-		ping(t, r.Leader, 0)
+		identify(t, r.Leader, 0)
 	}
 }
 
-// NoteVoteFailed tries the next address. It pings a leader that has refused the request because the log of this node names its earlier
-// incarnation. That would otherwise never get to answer with a dismissal.
+// NoteVoteFailed tries the next address. A leader that has refused the request, because the log of this node names its earlier
+// incarnation, is asked who it is. It would otherwise never get to answer with a dismissal.
 func (p *Peers) NoteVoteFailed(t *part.Turn, e *core.ResponseReceived) {
 	p.book.RecordResult(e.From, e.Err, 1)
 	if e.From == p.reportedLeader && t.Leader() == "" && errors.Is(e.Err, proto.ErrOtherDisk) {
 		p.reportedLeader = ""
-		ping(t, e.From, 0)
+		identify(t, e.From, 0)
 	}
 }
 
@@ -76,7 +75,7 @@ func (p *Peers) inquire(t *part.Turn) {
 			asked = append(part.Without(asked, inviter.ID), inviter.ID)
 		}
 		for _, id := range asked {
-			ping(t, id, 0)
+			identify(t, id, 0)
 		}
 	}
 	p.inquireAt = t.Now + inquiryTimeouts*t.ElectionTimeout()

@@ -144,7 +144,7 @@ func (p *Peers) NoteResponse(t *part.Turn, e *core.ResponseReceived, receipt cor
 func (p *Peers) NoteHeartbeat(t *part.Turn, beat *proto.Heartbeat, term proto.Term) {
 	p.checkTimeouts(t, beat.From, beat.Interval, beat.Timeout)
 	if beat.Term == term && p.book.TryLeader(beat.From, beat.Term) {
-		ping(t, beat.From, beat.Incarnation)
+		identify(t, beat.From, beat.Incarnation)
 	}
 }
 
