@@ -19,6 +19,7 @@ const timeout = 500 * time.Millisecond
 type mesh struct {
 	now     time.Duration
 	ids     []proto.NodeID
+	members []proto.Member
 	probers map[proto.NodeID]*Prober
 	way     func(from, to proto.NodeID, size int) (time.Duration, error)
 	ends    map[time.Duration][]func()
@@ -29,6 +30,7 @@ func newMesh(voters int) *mesh {
 	m.harm(func(proto.NodeID, proto.NodeID, int) bool { return false }, 0, nil)
 	for i := range voters {
 		m.ids = append(m.ids, proto.NodeID('a'+rune(i)))
+		m.members = append(m.members, proto.Member{ID: m.ids[i], Role: proto.Voter})
 	}
 	for _, id := range m.ids {
 		m.start(id)
@@ -86,11 +88,7 @@ func (m *mesh) send(from proto.NodeID, c Call) {
 }
 
 func (m *mesh) seatOf(id proto.NodeID) Seat {
-	c := proto.Configuration{Incoming: m.ids}
-	for _, id := range m.ids {
-		c.Members = append(c.Members, proto.Member{ID: id, Role: proto.Voter})
-	}
-	return Seat{Self: id, Leader: "a", Voters: c}
+	return Seat{Self: id, Leader: "a", Voters: proto.Configuration{Incoming: m.ids, Members: m.members}}
 }
 
 // cutOff returns the members that are.
@@ -204,5 +202,15 @@ func TestRestingLinksAreTimedOnceTheNeededAreSlow(t *testing.T) {
 	m.pass(periodTimeouts * timeout)
 	for _, l := range m.probers["b"].Table() {
 		require.Equal(t, timeout/4, l.took, l.Peer)
+	}
+}
+
+func TestNoLinkRestsWhileANeededOneFails(t *testing.T) {
+	m := newMesh(11)
+	m.pass(timeout)
+	m.harm(links("b", "chijk"), time.Millisecond, proto.ErrUnreachable)
+	m.pass(periodTimeouts * timeout)
+	for _, peer := range "hijk" {
+		require.NotEmpty(t, m.probers["b"].Table().To(proto.NodeID(peer)).Failure, string(peer))
 	}
 }
