@@ -18,11 +18,10 @@ import (
 //
 // response is the answer to entries, a heartbeat or a vote request that waits in the outbox, or nil. The driver may add reports to it.
 func (c *Core) ReceiveRequest(now time.Duration, e *RequestReceived) (response proto.PeerResponse, err error) {
-	vote, isVote := e.Request.(*proto.VoteRequest)
 	call, isCall := e.Request.(*proto.ForwardRequest)
 	switch {
-	case isVote && vote.Disk == proto.WhichIncarnation:
-		return nil, c.handleIncarnationQuery(now, vote, e.Respond)
+	case proto.AsksForIncarnation(e.Request):
+		return nil, c.handleIncarnationQuery(now, e.Request.(*proto.VoteRequest), e.Respond)
 	case isCall && call.Kind == proto.ForwardFound: // neither end need belong to a cluster
 		c.handleFoundCall(now, call, e.Respond)
 		return nil, nil

@@ -140,7 +140,7 @@ func (d *Driver) receiveHeartbeat(beat *proto.Heartbeat, e *core.RequestReceived
 
 func (d *Driver) receiveVoteRequest(r *proto.VoteRequest, e *core.RequestReceived) {
 	t := &d.turn
-	if r.Disk == proto.WhichIncarnation {
+	if proto.AsksForIncarnation(r) {
 		d.receiveQuestion(r, e)
 		return
 	}
@@ -230,7 +230,7 @@ func (d *Driver) receiveResult(e *core.ResponseReceived) {
 		d.peers.NoteSurveyed(e)
 	case isCall:
 		d.reads.Answered(d.readFacts(), call, e)
-	case isVote && vote.Disk == proto.WhichIncarnation:
+	case proto.AsksForIncarnation(e.Request):
 		if isOfSlot := d.members.Answered(d.memberFacts(), vote.LastLogIndex, e, d.peers.Logged(e.From)); isOfSlot {
 			d.peers.NoteResult(e.From, e.Err)
 		}

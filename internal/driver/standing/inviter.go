@@ -23,7 +23,7 @@ func (i *Inviter) Write(l *proto.Learned) { l.Inviter, l.InviterAddress = i.ID, 
 func InviterIn(t *part.Turn, request proto.PeerRequest, refusal error) *Inviter {
 	switch r := request.(type) {
 	case *proto.VoteRequest:
-		if r.Disk == proto.WhichIncarnation && refusal == nil {
+		if proto.AsksForIncarnation(r) && refusal == nil {
 			return newInviter(t, r.From, r.Address)
 		}
 	case *proto.Heartbeat:
