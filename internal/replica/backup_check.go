@@ -25,27 +25,13 @@ func (m MachineFuncs) check(call *restoring.Call) restoring.BackupChecked {
 	ctx, checked := call.Source.Context(), restoring.BackupChecked{Call: call}
 	state, err := call.Source.Open()
 	if err == nil {
-		r := &watchedReader{Reader: contextReader{ctx, state}}
+		r := guard.NewReader(ctx, state)
 		checked.Applied, err = guard.Get(theMachine, func() (proto.Index, error) { return m.CheckBackup(ctx, r) })
 		_, _ = io.Copy(io.Discard, r) // the file may be damaged where the state machine has not looked
-		err = cmp.Or(r.err, guard.Error(err))
+		err = cmp.Or(r.Err(), guard.Error(err))
 	}
 	if err != nil {
 		return restoring.BackupChecked{Call: call, Err: fmt.Errorf("the state machine refuses the backup's state: %w", err)}
 	}
 	return checked
-}
-
-// watchedReader keeps the first error of a read, which the state machine may take for the end.
-type watchedReader struct {
-	io.Reader
-	err error
-}
-
-func (r *watchedReader) Read(p []byte) (int, error) {
-	n, err := r.Reader.Read(p)
-	if err != io.EOF {
-		r.err = cmp.Or(r.err, err)
-	}
-	return n, err
 }

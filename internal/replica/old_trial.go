@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -71,9 +70,8 @@ func (m MachineFuncs) restoreOwnState(ctx context.Context, file vfs.File) (*undo
 		if u.synced, err = m.Sync(); err != nil {
 			return err
 		}
-		r := &watchedReader{Reader: state}
-		if err := m.Restore(ctx, r, size); err != nil || r.err != nil {
-			return cmp.Or(r.err, err)
+		if err := m.Restore(ctx, state, size); err != nil {
+			return err
 		}
 		u.own, err = m.AppliedIndex()
 		return err

@@ -56,25 +56,13 @@ func (r *Replica) stage(ctx context.Context, backup io.Reader, unpack Unpacker) 
 	r.Post(restoring.StagingChanged{By: 1})
 	defer r.Post(restoring.StagingChanged{By: -1})
 	return unpack(backup, func(state io.Reader) (*store.StagedState, error) {
-		return r.stagingArea.Load().Stage(stagedReader{&r.Inbox, contextReader{ctx, state}})
+		return r.stagingArea.Load().Stage(stagedReader{ctx, &r.Inbox, state})
 	})
 }
 
-// contextReader fails once its context has ended.
-type contextReader struct {
-	ctx   context.Context
-	state io.Reader
-}
-
-func (r contextReader) Read(p []byte) (int, error) {
-	if r.ctx.Err() != nil {
-		return 0, ContextError(r.ctx)
-	}
-	return r.state.Read(p)
-}
-
-// stagedReader fails once the replica has stopped.
+// stagedReader fails once its caller has given up, or the replica has stopped.
 type stagedReader struct {
+	ctx   context.Context
 	inbox *Inbox
 	state io.Reader
 }
@@ -82,6 +70,9 @@ type stagedReader struct {
 func (r stagedReader) Read(p []byte) (int, error) {
 	if stopped := r.inbox.ClosedBecause(); stopped != nil {
 		return 0, stopped
+	}
+	if r.ctx.Err() != nil {
+		return 0, ContextError(r.ctx)
 	}
 	return r.state.Read(p)
 }

@@ -71,7 +71,7 @@ func (a *applier) restoreFrom(reader *snapshot.Reader) error {
 	read := &progress{Index: index, Total: uint64(reader.DataSize()), began: a.now()}
 	a.restoring.Store(read)
 	err := a.machine.Restore(a.ctx, io.TeeReader(reader, read), reader.DataSize())
-	return cmp.Or(reader.Err(), ofApplication(err)) // the state machine may have taken a failed read for the end
+	return cmp.Or(reader.Err(), ofApplication(err)) // a fault of the file is not one of the state machine
 }
 
 func (a *applier) restoreSessions(reader *snapshot.Reader) error {

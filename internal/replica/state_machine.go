@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"io"
 
@@ -51,8 +52,8 @@ const theMachine = "the state machine"
 
 func (m MachineFuncs) isDurable() bool { return m.Sync != nil }
 
-// guarded returns the functions with errors that do not panic. The callers handle the panics of the functions
-// themselves, because these mean more than an error does.
+// guarded returns the functions with errors that do not panic, and with a Restore that fails if its reader has. The callers
+// handle the panics of the functions themselves, because these mean more than an error does.
 func (m MachineFuncs) guarded() MachineFuncs {
 	g := m
 	g.Capture, g.Checksum, g.AppliedIndex, g.Sync = guardError(m.Capture), guardError(m.Checksum), guardError(m.AppliedIndex), guardError(m.Sync)
@@ -66,7 +67,9 @@ func (m MachineFuncs) guarded() MachineFuncs {
 		}
 	}
 	g.Restore = func(ctx context.Context, state io.Reader, size int64) error {
-		return guard.Error(m.Restore(ctx, state, size))
+		r := guard.NewReader(ctx, state)
+		err := guard.Error(m.Restore(ctx, r, size))
+		return cmp.Or(r.Err(), err)
 	}
 	if m.ApplyBatch != nil {
 		g.ApplyBatch = func(commands []Command, results []ApplyResult) error {

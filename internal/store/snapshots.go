@@ -178,7 +178,7 @@ func (s *Snapshots) Write(ctx context.Context, job proto.SnapshotJob) (e proto.W
 		e.Err = errors.Join(err, CloseView(job))
 	} else {
 		defer w.Abort() // has no effect after Commit
-		if e.Err = writeState(ctx, job, countingWriter{ctx, w, &s.written}); e.Err == nil {
+		if e.Err = writeState(ctx, job, countingWriter{w, &s.written}); e.Err == nil {
 			var info snapshot.Info
 			info, e.Err = w.Commit()
 			e.Size = uint64(info.Size)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"slices"
 	"sync/atomic"
 
 	"github.com/raft/raft/internal/guard"
@@ -27,30 +26,19 @@ func (v StateView) Close() error { return nil }
 // the node continues, because the state machine itself is unchanged.
 func writeState(ctx context.Context, j proto.SnapshotJob, w io.Writer) (err error) {
 	defer func() { err = errors.Join(err, CloseView(j)) }()
-	return cmp.Or(guard.Call(theView, func() error { return j.View.WriteTo(ctx, w) }), ctx.Err()) // a view may give up without an error
+	return cmp.Or(guard.Call(theView, func() error { return j.View.WriteTo(ctx, guard.NewWriter(ctx, w)) }), ctx.Err()) // a view may give up without an error
 }
 
-// countingWriter shows the progress of a snapshot, also within one large write. It fails once ctx has ended, which
-// a view may not look at.
+// countingWriter shows the progress of a snapshot.
 type countingWriter struct {
-	ctx   context.Context
 	w     io.Writer
 	bytes *atomic.Int64
 }
 
-func (c countingWriter) Write(p []byte) (written int, err error) {
-	for piece := range slices.Chunk(p, 1<<20) {
-		if err := c.ctx.Err(); err != nil {
-			return written, err
-		}
-		n, err := c.w.Write(piece)
-		c.bytes.Add(int64(n))
-		written += n
-		if err != nil {
-			return written, err
-		}
-	}
-	return written, nil
+func (c countingWriter) Write(p []byte) (int, error) {
+	n, err := c.w.Write(p)
+	c.bytes.Add(int64(n))
+	return n, err
 }
 
 // checksumOfView is writeState for the checksum of the view.
