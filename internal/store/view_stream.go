@@ -6,6 +6,7 @@ import (
 	"errors"
 
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store/backup"
 	"github.com/raft/raft/internal/store/snapshot"
 )
 
@@ -24,7 +25,8 @@ type ViewStream struct {
 	// Owned by the view's goroutine while it runs, and otherwise by whoever has the turn.
 	encoder  *snapshot.Encoder // nil before the first pull
 	data     []byte            // for the present pull, which wants as many bytes as this can hold
-	backlog  streamBacklog
+	spool    *backup.Spool     // what the view has written ahead; nil: nothing
+	rest     []byte            // what follows that, because the spool has refused it
 	hasEnded bool
 	err      error
 }
@@ -52,8 +54,11 @@ func (v *ViewStream) Read(r proto.SnapshotRead) proto.ReadResult {
 	defer func() { v.turn <- struct{}{} }()
 	result := proto.ReadResult{SnapshotRead: r}
 	switch {
-	case !v.backlog.isEmpty():
-		result.Data, result.Err = v.backlog.take(r.Bytes)
+	case v.spool != nil:
+		result.Data, result.Err = v.unspool(r.Bytes)
+	case len(v.rest) > 0:
+		n := min(r.Bytes, len(v.rest))
+		result.Data, v.rest = v.rest[:n:n], v.rest[n:]
 	case !v.hasEnded:
 		result.Data = v.pull(r.Bytes)
 	default:
@@ -61,7 +66,7 @@ func (v *ViewStream) Read(r proto.SnapshotRead) proto.ReadResult {
 		return result
 	}
 	result.Number, result.Err = v.encoder.Info().Identity, cmp.Or(v.err, result.Err)
-	if v.hasEnded && v.backlog.isEmpty() {
+	if v.hasEnded && v.spool == nil && len(v.rest) == 0 {
 		result.Size = uint64(v.encoder.Info().Size)
 	}
 	return result
@@ -72,7 +77,38 @@ func (v *ViewStream) Read(r proto.SnapshotRead) proto.ReadResult {
 func (v *ViewStream) Spool(bytes int) (mayGoOn bool) {
 	<-v.turn
 	defer func() { v.turn <- struct{}{} }()
-	return !v.hasEnded && v.backlog.add(v.pull(bytes), v.store.CreateSpoolFile) && !v.hasEnded
+	if v.hasEnded {
+		return false
+	}
+	if v.spool == nil {
+		v.spool = backup.NewSpool(0, v.store.CreateSpoolFile)
+	}
+	data := v.pull(bytes)
+	n, err := v.spool.Offer(data)
+	if err != nil {
+		v.rest = data[n:]
+	}
+	if v.spool.Len() == 0 {
+		v.closeSpool()
+	}
+	return err == nil && !v.hasEnded
+}
+
+// unspool takes up to so many bytes from the spool, whose file goes once it is read.
+func (v *ViewStream) unspool(bytes int) ([]byte, error) {
+	data := make([]byte, min(int64(bytes), v.spool.Len()))
+	n, err := v.spool.Read(data)
+	if v.spool.Len() == 0 {
+		v.closeSpool()
+	}
+	return data[:n], err
+}
+
+func (v *ViewStream) closeSpool() {
+	if v.spool != nil {
+		_ = v.spool.Close() // or else the next start removes its file
+	}
+	v.spool = nil
 }
 
 // pull runs the view until it has written so many bytes, or has ended.
@@ -134,8 +170,8 @@ func (v *ViewStream) Close() error {
 	v.cancel()
 	<-v.turn
 	defer func() {
-		v.backlog.removeFile()
-		v.job, v.encoder, v.backlog = proto.SnapshotJob{}, nil, streamBacklog{} // the store keeps the stream, which must not keep the state
+		v.closeSpool()
+		v.job, v.encoder, v.rest = proto.SnapshotJob{}, nil, nil // the store keeps the stream, which must not keep the state
 		v.turn <- struct{}{}
 	}()
 	switch {

@@ -59,9 +59,9 @@ var errAbandoned = errors.New("nobody reads the backup any more")
 // Write buffers a copy of p. It splits a large p into parts, so that a fast reader needs no file.
 func (s *Spool) Write(p []byte) (written int, err error) {
 	for part := range slices.Chunk(p, partBytes) {
-		n, err := s.writePart(part)
+		n, err := s.Offer(part)
 		for errors.Is(err, ErrBusy) && s.extendWait() {
-			n, err = s.writePart(part)
+			n, err = s.Offer(part)
 		}
 		written += n
 		if err != nil {
@@ -106,7 +106,8 @@ func (s *Spool) wake() {
 	s.changed.Broadcast()
 }
 
-func (s *Spool) writePart(p []byte) (n int, err error) {
+// Offer buffers what it can of p. After an error the spool stays usable, and the caller keeps the rest.
+func (s *Spool) Offer(p []byte) (n int, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.awaitCapacity(len(p))
@@ -206,6 +207,13 @@ func (s *Spool) End(err error) {
 		s.end = err
 	}
 	s.changed.Broadcast()
+}
+
+// Len returns how many bytes are unread.
+func (s *Spool) Len() int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return int64(s.bytes) + s.written - s.taken
 }
 
 // Read blocks until bytes are available or the spool has ended.
