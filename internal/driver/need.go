@@ -17,7 +17,7 @@ func (d *Driver) need() part.Need {
 	n.IsUnsettled = !isDone || t.Ending() != nil || !t.IsConfigurationFinal() || t.Configuration().Restore.IsUnderWay()
 	n.HasWork = t.IsWriting() || t.Incoming() != nil || t.HoldsVotes() || d.sleep.HasRollCalls()
 	d.pace.AddNeed(&n)
-	d.state.AddNeed(&n)
+	d.state.AddNeed(t, &n)
 	d.room.AddNeed(&n)
 	d.reads.AddNeed(&n)
 	d.leading.AddNeed(t, &n)

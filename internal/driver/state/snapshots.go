@@ -3,7 +3,9 @@ package state
 import (
 	"fmt"
 	"slices"
+	"time"
 
+	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver/part"
 	proto "github.com/raft/raft/internal/proto"
 )
@@ -77,18 +79,36 @@ func (o *Owner) isCompactionDue(f Facts) bool {
 	}
 }
 
-// logIsLong reports whether a snapshot is due, after SnapshotEntries or SnapshotBytes. The log must
+func (o *Owner) logIsLong(t *part.Turn) bool { return t.Now >= o.usualTime(t) }
+
+// usualTime returns when a snapshot is due, or [core.Never] unless the log is long enough. All members reach that length at once, and
+// commands would wait if a majority wrote snapshots. So each lets the log grow a little more than the member before it, less than
+// a quarter in all. If commands pause, it waits an election timeout longer than that member instead.
+func (o *Owner) usualTime(t *part.Turn) time.Duration {
+	if !o.hasGrown(t, 0) {
+		return core.Never
+	}
+	members := t.Configuration().Members
+	place := max(0, slices.IndexFunc(members, func(m proto.Member) bool { return m.ID == t.ID() }))
+	if place == 0 || o.hasGrown(t, float64(place)/float64(4*len(members))) {
+		return 0
+	}
+	return o.applyingSince + time.Duration(place)*t.ElectionTimeout()
+}
+
+// hasGrown reports whether the log has SnapshotEntries or SnapshotBytes, and a further part of that. It must
 // also have as many bytes as the last snapshot or checkpoint, so that a large one is not written again for few
 // changes (§5.1.2).
-func (o *Owner) logIsLong(t *part.Turn) bool {
+func (o *Owner) hasGrown(t *part.Turn, further float64) bool {
 	if o.settings.SnapshotEntries == 0 || t.Applied <= o.last.Index {
 		return false
 	}
-	entries, bytes, size := t.Applied-o.last.Index, o.sizes.Total-o.last.Bytes, o.size
+	entries, bytes, size := uint64(t.Applied-o.last.Index), o.sizes.Total-o.last.Bytes, o.size
 	if t.Settings().DurableMachine {
 		size = o.durable.sessionBytes
 	}
-	return (entries >= proto.Index(o.settings.SnapshotEntries) || bytes >= uint64(o.settings.SnapshotBytes)) && bytes >= size
+	reaches := func(value, limit uint64) bool { return value >= limit+uint64(further*float64(limit)) }
+	return (reaches(entries, uint64(o.settings.SnapshotEntries)) || reaches(bytes, uint64(o.settings.SnapshotBytes))) && reaches(bytes, size)
 }
 
 // isUrgent reports whether the log must be compacted before its usual time. That is of no use while a claim holds what is covered already.

@@ -157,7 +157,8 @@ func (o *Owner) Stop(t *part.Turn, err error) {
 }
 
 // AddNeed adds what the state waits for.
-func (o *Owner) AddNeed(n *part.Need) {
+func (o *Owner) AddNeed(t *part.Turn, n *part.Need) {
+	n.WakeIfLater(o.usualTime(t))
 	n.WakeAt(o.restore.reopenAt)
 	n.WakeIfLater(o.retryAt)
 	n.HasWork = n.HasWork || o.applying || o.IsWriting()
