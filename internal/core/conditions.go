@@ -23,6 +23,8 @@ type Conditions struct {
 	// IsPostponed holds back an election that is due. The driver learns of it from ImmediateEffects.Campaigns, and ticks
 	// again when it ends this condition.
 	IsPostponed bool
+	// AsksForSnapshot makes a follower with an empty log reject all entries.
+	AsksForSnapshot bool
 	// Ahead are the members that go before this node in a failover.
 	Ahead []proto.NodeID
 

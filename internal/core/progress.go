@@ -26,6 +26,9 @@ type Progress struct {
 	heartbeatTimes
 	removal
 
+	// refusesLog says that it has rejected even the first entry, before which all logs agree. That is how it asks for a snapshot.
+	refusesLog bool
+
 	transfer       *Transfer // of a snapshot that it needs
 	awaitsTransfer bool      // Conditions.MaxTransfers may delay it
 	awaitsView     bool      // that one may begin, once the driver has a view of the state

@@ -61,8 +61,10 @@ func (c *Core) commitDueTo(p *Progress) proto.Index {
 	return c.conditions.AnnouncedCommit
 }
 
-// LacksCompacted reports whether a follower lacks, or may lack, entries that are compacted.
-func (c *State) LacksCompacted(p *Progress) bool { return p.next < c.log.FirstKept() }
+// LacksCompacted reports whether a follower lacks, or may lack, what precedes the log: compacted entries, or a state to begin with.
+func (c *State) LacksCompacted(p *Progress) bool {
+	return p.next < c.log.FirstKept() || p.refusesLog && p.match == 0
+}
 
 // NeedsSnapshot reports whether a follower gets a snapshot in place of entries.
 func (c *State) NeedsSnapshot(p *Progress) bool {
@@ -147,6 +149,9 @@ func (c *Core) handleAppendEntries(now time.Duration, r *proto.AppendEntries, re
 		return
 	}
 	switch {
+	case c.conditions.AsksForSnapshot: // the leader probes back to the beginning of its log, see [Progress.refusesLog]
+		c.rejectAppend(r, respond, proto.EntryID{})
+		return
 	case r.PrevLogIndex > BootstrapIndex && c.isOfOtherBootstrap(r): // checkHeader allows that until this node's own is committed
 		c.rejectAppend(r, respond, proto.EntryID{Index: BootstrapIndex, Term: BootstrapTerm})
 		return
@@ -284,6 +289,7 @@ func (c *Core) handleAppendResponse(now time.Duration, e *ResponseReceived) {
 		c.acknowledged(now, p, r.Match)
 		return
 	}
+	p.refusesLog = p.refusesLog || r.PrevLogIndex == 0
 	stale := r.PrevLogIndex <= p.match || p.probing && r.PrevLogIndex != p.next-1
 	if stale {
 		return

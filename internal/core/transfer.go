@@ -61,7 +61,7 @@ func (c *Core) sendSnapshot(now time.Duration, p *Progress) {
 
 // chooseSnapshot begins the transfer of the newest snapshot, or asks for a newer one or for a view.
 func (c *Core) chooseSnapshot(now time.Duration, p *Progress) {
-	hasFile := c.snapshot.Index >= max(c.log.Compacted().Index, p.limit.SkipsTo)
+	hasFile := c.snapshot.Index >= max(c.log.Compacted().Index, p.limit.SkipsTo, 1)
 	switch {
 	case !c.maySendSnapshot():
 		return

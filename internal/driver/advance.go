@@ -174,7 +174,6 @@ func (d *Driver) advanceRestore() {
 	d.restore.NoteApplied(t, d.state.Sizes().Total)
 	job, awaitsView := d.state.Rebuild(t)
 	d.work.Piece, d.work.Rebuild, d.work.CancelsView = next.ReadPiece, job, (next.ClaimsView || awaitsView) && d.state.GivesWay()
-	d.state.AwaitSnapshot(t)
 }
 
 // markBytes is the size of the entry that begins a comparison.

@@ -29,6 +29,8 @@ func (d *Driver) conditions() core.Conditions {
 		// The leader may have chosen before it knew of a divergence.
 		DeclinesHandover: t.WithholdsState() && t.ServingLeader() != "",
 
+		AsksForSnapshot: d.state.AsksForSnapshot(t),
+
 		AlignsHeartbeats: t.Host.Links != nil, // the leaders of a host share their writes to a socket
 		HoldsJointPhase:  len(t.Followers) > 0 && t.Configuration().IsJoint() && membership.HoldsJointPhase(d.memberFacts()),
 		AnnouncedCommit:  d.pace.Announced(),

@@ -87,11 +87,16 @@ func (o *Owner) RestoresByItself(t *part.Turn) bool {
 	return o.IsLacking(t) && t.Snapshot().Index > 0 && (o.applying || !o.needsProof(t))
 }
 
-// AwaitSnapshot stops a node with a partial state and no snapshot, once a leader has sent it entries instead.
-func (o *Owner) AwaitSnapshot(t *part.Turn) {
-	if o.restore.isPartial && t.Snapshot().Index == 0 && t.Commit() > 0 {
-		t.Fail(fmt.Errorf("raft: the state machine of node %s holds part of a lost snapshot, and the leader sends "+
-			"entries instead: discard its state, %s, and let it join again", t.ID(), proto.DiscardData))
+// AsksForSnapshot reports whether the state is partial, and only a leader's snapshot can replace it. The log stays empty until then.
+func (o *Owner) AsksForSnapshot(t *part.Turn) bool {
+	return o.restore.isPartial && t.Snapshot().Index == 0
+}
+
+// checkPartial stops such a node if it has bootstrapped a cluster, because that begins with empty states.
+func (o *Owner) checkPartial(t *part.Turn) {
+	if o.AsksForSnapshot(t) && t.Log().Last() > 0 {
+		t.Fail(fmt.Errorf("raft: the state machine of node %s holds part of a lost snapshot, and its cluster is new: "+
+			"discard its state, %s, and let it join again", t.ID(), proto.DiscardData))
 	}
 }
 

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/raft/raft/internal/core"
@@ -33,7 +34,8 @@ func (StreamSpooled) IsEvent() {}
 func (o *Owner) MayStream(f Facts) bool {
 	at, _ := f.SnapshotLimit()
 	isBusy := o.IsWriting() || o.IsComputingChecksum() || o.Hangs(f.Turn) || o.IsHidden(f.Turn) || o.EndsStream(f)
-	return !isBusy && !o.isAhead(f.Turn) && at >= f.Log().Compacted().Index && f.KnowsConfigurationAt(at) && !o.pausesBriefly(f.Turn)
+	least := cmp.Or(f.Log().Compacted().Index, core.BootstrapIndex+1) // a follower may ask before anything is applied
+	return !isBusy && !o.isAhead(f.Turn) && at >= least && f.KnowsConfigurationAt(at) && !o.pausesBriefly(f.Turn)
 }
 
 // EndsStream reports whether a rescue or a restore needs the view. Neither can wait for a stream.

@@ -46,6 +46,7 @@ func (o *Owner) Next(f Facts, maxBytes int) (task Task, needsRepeats bool) {
 	case o.NeedsRestore(f.Turn):
 		task = o.beginRestore(f.Turn)
 	case o.restore.isPartial:
+		o.checkPartial(f.Turn)
 	default:
 		if purpose := o.nextUse(f); purpose != unused {
 			task.Capture, needsRepeats = o.capture(f, purpose)

@@ -3,6 +3,7 @@ package snapshots_test
 import (
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -52,6 +53,76 @@ func TestPartialStateIsReplacedByASnapshot(t *testing.T) {
 			c.AwaitApplied("one", "two")
 		})
 	}
+}
+
+// repairPartialState has c return from a repair with its partial state, beside a leader that has its whole log.
+func repairPartialState(t *testing.T, beforeStart func(*fixture.Cluster)) (*fixture.Cluster, *fixture.DurableMachine) {
+	options := fixture.Repairing(t)
+	options.Machine = fixture.DurableMachines(nil).Machine
+	c := fixture.StartCluster(t, 3, options)
+	c.MakeLeader("a")
+	c.Propose("a", "one")
+	c.AwaitApplied("one")
+	machine := c.DurableMachine("c")
+	c.Stop("c")
+	machine.With(func(m *fixture.DurableMachine) {
+		m.Current = fixture.DurableState{Commands: []string{"part"}, Applied: raft.PartialState}
+	})
+	beforeStart(c)
+	c.Start("c")
+	return c, machine
+}
+
+func TestPartialStateAsksALeaderWithItsWholeLogForASnapshot(t *testing.T) {
+	t.Parallel()
+	for _, hasFile := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			c, machine := repairPartialState(t, func(c *fixture.Cluster) {
+				if hasFile {
+					c.TakeSnapshot("a")
+				}
+				c.Propose("a", "two")
+			})
+			c.AwaitRepair([]string{"one", "two"}, "c")
+			c.AwaitReady("c")
+			machine.With(func(m *fixture.DurableMachine) { require.Equal(t, 1, m.Restored) })
+		})
+	}
+}
+
+// A leader of version 0.4.0 takes the request for a late answer.
+func TestPartialStateWaitsForALeaderThatIgnoresItsRequest(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, machine := repairPartialState(t, func(c *fixture.Cluster) {
+			c.Network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
+				answer, isAnswer := message.(*raft.AppendResponse)
+				return raft.Verdict{Drop: from == "c" && isAnswer && !answer.Success && answer.PrevLogIndex == 0}
+			})
+		})
+		c.Propose("a", "two")
+		time.Sleep(30 * fixture.ElectionTimeout)
+		c.Restart("c")
+		time.Sleep(30 * fixture.ElectionTimeout)
+		require.Contains(t, c.Status("c").Reason, "waits for a complete one from its leader")
+		require.Zero(t, c.Status("c").LastIndex)
+		require.Equal(t, []string{"part"}, machine.Seen())
+
+		c.Network.Intercept(nil)
+		c.AwaitRepair([]string{"one", "two"}, "c")
+	})
+}
+
+func TestPartialStateBootstrapsNoCluster(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		machine := new(fixture.DurableMachine)
+		machine.Current = fixture.DurableState{Commands: []string{"part"}, Applied: raft.PartialState}
+		config := raft.Config{ID: "a", Address: "a", Peers: map[raft.NodeID]string{"a": "a"}, Storage: raft.NewMemoryStorage()}
+		node, err := raft.NewNode(config, machine, raft.NewMemoryNetwork().Transport("a"))
+		require.NoError(t, err)
+		require.ErrorContains(t, node.Run(fixture.TimeoutContext(t)), "holds part of")
+	})
 }
 
 // WriteBackup is told 1 for a state that comes from no log. A bootstrap has that index too.
