@@ -10,11 +10,12 @@ import (
 
 // A catch-up ends after one snapshot only if the leader still has the entries that follow it. So it holds them while the
 // follower gets further, until that keeps up with the log. A follower that is faster than the writes lacks fewer bytes of
-// entries than it has got of the snapshot. That bounds what is held, beyond the entries that are not its fault.
+// entries than it has got of the snapshot. That bounds what is held, beyond the entries that are not its fault. One that
+// keeps up has only the slack, for the entries that it is about to get.
 
 // hold is what a follower may claim of its leader's log for that. The zero value is nothing.
 type hold struct {
-	after   proto.Index   // it needs the entries after this one
+	after   proto.Index   // it needs the entries after this one; 0: no catch-up is under way
 	bytes   uint64        // that these may have
 	pinned  uint64        // the part of those that is owed to the size of the state
 	movedAt time.Duration // when it last got further, or had all entries
@@ -24,7 +25,7 @@ type hold struct {
 	excused uint64 // and while it waited for the state machine
 	applied uint64 // Sizes.Total at the last look
 
-	// Once the snapshot has arrived, it catches up in rounds.
+	// It gets the entries in rounds, and keeps up while each takes less than an election timeout.
 	target proto.Index
 	since  time.Duration
 }
@@ -35,6 +36,16 @@ type Log struct {
 	SnapshotBytes int // the setting
 }
 
+// slack returns what a follower may claim whatever the size of the state.
+func (l Log) slack(t *part.Turn) uint64 {
+	if t.IsHosted {
+		return uint64(min(int64(l.SnapshotBytes), t.Allowance.LogCeiling/8))
+	}
+	return 4 * uint64(l.SnapshotBytes)
+}
+
+func (h *hold) keepsUp(t *part.Turn) bool { return t.Now-h.since < t.ElectionTimeout() }
+
 // advance reports whether the hold has ended.
 func (h *hold) advance(t *part.Turn, p *part.Follower, log Log) bool {
 	sent, compacted, last := p.Transfer(), t.Log().Compacted().Index, t.Log().Last()
@@ -42,7 +53,11 @@ func (h *hold) advance(t *part.Turn, p *part.Follower, log Log) bool {
 		h.followTransfer(t, p, log)
 		return false
 	}
+	level := hold{bytes: log.slack(t), target: last, since: t.Now}
 	if h.after == 0 {
+		if p.Match() >= h.target {
+			*h = level
+		}
 		return false
 	}
 	if p.Match() > h.after || p.Match() == last || p.IsPaced() {
@@ -53,10 +68,10 @@ func (h *hold) advance(t *part.Turn, p *part.Follower, log Log) bool {
 			"it receives: it needs another snapshot")
 	}
 	hasFailed := p.Match() < h.after || t.LacksCompacted(p) || t.Now >= h.movedAt+t.StallTime()
-	keepsUp := t.Now-h.since < t.ElectionTimeout() && p.Next() > last // a compaction could take what is not sent yet
+	keepsUp := h.keepsUp(t) && p.Next() > last // a compaction could take what is not sent yet
 	switch {
 	case hasFailed, p.Match() >= h.target && keepsUp && !p.Machine.IsLacking:
-		*h = hold{}
+		*h = level
 		return true
 	case p.Match() >= h.target:
 		h.target, h.since = last, t.Now
@@ -74,12 +89,8 @@ func (h *hold) followTransfer(t *part.Turn, p *part.Follower, log Log) {
 	if read := sent.ReadTime(t.Now); read > sent.Waited(t.Now) && read < t.StallTime()+4*p.Attempts.Took {
 		h.excused += log.Total - h.applied
 	}
-	slack := 4 * uint64(log.SnapshotBytes) // a transfer takes a while to begin
-	if t.IsHosted {
-		slack = uint64(min(int64(log.SnapshotBytes), t.Allowance.LogCeiling/8))
-	}
 	h.applied, h.pinned = log.Total, sent.LeastSize()+h.excused
-	h.after, h.bytes, h.movedAt = sent.Index(), h.earlier+max(sent.Size(), sent.Next())+h.excused+slack, t.Now
+	h.after, h.bytes, h.movedAt = sent.Index(), h.earlier+max(sent.Size(), sent.Next())+h.excused+log.slack(t), t.Now
 	h.target, h.since = t.Log().Last(), t.Now
 }
 
@@ -92,13 +103,16 @@ func (c *Followers) Pinned(t *part.Turn) (bytes uint64) {
 }
 
 // AddClaims appends the holds, and the entries that followers in contact lack. A host that is short of LogBytes holds only what is
-// pinned, because the rest would make this leader full.
-func (c *Followers) AddClaims(claims []part.Claim, t *part.Turn, holdsOnlyPinned bool) []part.Claim {
+// pinned, because the rest would make this leader full. It drops precautions too, but not what a follower is about to get.
+func (c *Followers) AddClaims(claims []part.Claim, t *part.Turn, isShort bool) []part.Claim {
 	for _, p := range t.Followers {
-		if h := &c.each.Of(p).hold; h.after > 0 && holdsOnlyPinned {
+		switch h := &c.each.Of(p).hold; {
+		case h.after > 0 && isShort:
 			claims = append(claims, part.Claim{After: h.after, Kind: part.Necessity, Bytes: min(h.bytes, part.PinFactor*h.pinned)})
-		} else if h.after > 0 {
+		case h.after > 0:
 			claims = append(claims, part.Claim{After: h.after, Kind: part.Necessity, Bytes: h.bytes})
+		case isShort && h.keepsUp(t) && t.IsInContact(p) && !t.LacksCompacted(p):
+			claims = append(claims, part.Claim{After: p.Match(), Kind: part.Necessity, Bytes: h.bytes})
 		}
 		has := p.Match()
 		if sent := p.Transfer(); sent != nil {

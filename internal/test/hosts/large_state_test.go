@@ -5,6 +5,7 @@ import (
 	"context"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -162,4 +163,38 @@ func TestDeletionEndsAStream(t *testing.T) {
 			require.EqualValues(t, 1, all["d"].Restores.Load())
 		})
 	}
+}
+
+// A snapshot costs far more than the few entries that a host frees by it.
+func TestHostThatIsShortOfLogBytesKeepsWhatAFollowerIsAboutToGet(t *testing.T) {
+	t.Parallel()
+	all, o := withLargeState(1 << 30)
+	o.open = func(id raft.NodeID, group raft.GroupID, c *raft.Config, _ *recorder) (raft.StateMachine, error) {
+		if group == 1 {
+			c.MaxInflightBytes, c.MaxBatchBytes = 1, 1
+			return all[id], nil
+		}
+		return new(noSnapshots), nil
+	}
+	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
+		for _, group := range f.found(13)[1:] {
+			f.write(group, 4, make([]byte, 16<<10))
+		}
+		leader := f.makeLeader(1, "a")
+		var chunks atomic.Int64
+		f.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+			if _, isChunk := message.(*raft.InstallSnapshot); isChunk {
+				chunks.Add(1)
+			}
+			return raft.Verdict{}
+		})
+		f.network.Delay("a", "c", electionTimeout/10, electionTimeout/10)
+		for range 5 {
+			f.write(1, 5, make([]byte, 12<<10))
+			time.Sleep(2 * electionTimeout)
+		}
+		require.Greater(t, leader.Status().FirstIndex, raft.Index(15), "the log is compacted all the same")
+		require.Equal(t, all["a"].Count(), all["c"].Count())
+		require.Zero(t, chunks.Load())
+	})
 }
