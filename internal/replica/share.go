@@ -87,6 +87,8 @@ type share struct {
 	// When the snapshot that has the slot began or last grew, and how much all snapshots had written then.
 	writeMovedAt time.Duration
 	writtenBytes int64
+
+	nextWrite *Job // of a captured snapshot, which waits for the slot if its capture was slow; nil: none
 }
 
 // newShare returns nil for a replica without a host.
@@ -164,13 +166,27 @@ func (r *Replica) updateShare(now time.Duration) {
 	if s.write.IsHeld() && r.isWriteStuck(now) {
 		demand.Writes = false
 	}
+	demand.Writes = demand.Writes || s.nextWrite != nil
 	s.hold(demand)
+	if s.nextWrite != nil {
+		s.write.Hurry() // before any further capture, so that few views are open
+		if s.write.IsHeld() {
+			r.runNextWrite()
+		}
+	}
 	if !s.write.IsHeld() {
 		s.writeMovedAt = 0
 	}
 	r.Inbox.holdBeyondQueues(demand.ProposedBytes, demand.ReceivedBytes)
 	if s.receive.IsHeld() && !q.busy && len(q.chunks) == 0 {
 		s.receive.Want(q.receiver.IsReceiving() && now < s.lastChunk+2*r.settings.Core.ElectionTimeout)
+	}
+}
+
+func (r *Replica) runNextWrite() {
+	if job := r.share.nextWrite; job != nil {
+		r.share.nextWrite = nil
+		r.env.Run(*job)
 	}
 }
 
@@ -205,6 +221,7 @@ func (s *share) excusePause(pause time.Duration) {
 // returnShare returns all that the work on a disk has borrowed.
 func (r *Replica) returnShare() {
 	if s := r.share; s != nil {
+		r.runNextWrite() // it is cancelled, and closes its view
 		s.hold(part.Demand{})
 		s.writeMovedAt = 0
 		s.receive.Want(false)

@@ -16,7 +16,11 @@ import (
 // executeSnapshotWork hands out the work on snapshots.
 func (r *Replica) executeSnapshotWork(w *driver.Work) {
 	if w.Snapshot != nil {
-		r.writeView(*w.Snapshot)
+		if job := r.viewJob(*w.Snapshot); r.share != nil && w.Snapshot.Backup == nil && !w.Snapshot.ForChecksum {
+			r.share.nextWrite = &job
+		} else {
+			r.env.Run(job)
+		}
 	}
 	if w.Stream != nil {
 		r.stream = r.snapshots.Stream(r.jobs, *w.Stream)
@@ -84,11 +88,11 @@ func (r *Replica) closeStream() {
 	}})
 }
 
-// writeView has a view written. If the view exits the goroutine, that counts as a failure.
-func (r *Replica) writeView(captured proto.SnapshotJob) {
+// viewJob returns the job that writes a view, which must be run. If the view exits the goroutine, that counts as a failure.
+func (r *Replica) viewJob(captured proto.SnapshotJob) Job {
 	ctx, cancel := context.WithCancelCause(r.jobs)
 	r.cancelView = cancel
-	r.env.Run(Job{JobWriteView, func() (written core.Event) {
+	return Job{JobWriteView, func() (written core.Event) {
 		defer func() {
 			cancel(nil)
 			if written == nil {
@@ -96,7 +100,7 @@ func (r *Replica) writeView(captured proto.SnapshotJob) {
 			}
 		}()
 		return state.Written(r.snapshots.Write(ctx, captured))
-	}})
+	}}
 }
 
 // closeView closes a view that is not going to be written, if there is one.

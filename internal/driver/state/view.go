@@ -174,13 +174,14 @@ func (o *Owner) GivesWay() bool {
 }
 
 // Demand reports whether the state is written or is about to be, and whether it would be if the applier were not stuck. A replica
-// whose state machine hangs must not keep the others of its host waiting.
+// whose state machine hangs must not keep the others of its host waiting, not even in a capture or a sync, unless the disk stalls for all.
 func (o *Owner) Demand(f Facts) (writes, writesLater bool) {
 	isDue, isStuck := false, o.hasTaken(f.Turn, f.ElectionTimeout())
 	for i := range uses {
 		isDue = isDue || f.IsHosted && uses[i].isWritten && o.isDue(f, &uses[i])
 	}
-	return f.Allowance.MayWrite && o.isBusy() || isDue && !isStuck, isDue && isStuck
+	usesTurn := o.isBusy() && (o.IsWriting() || !isStuck || f.Host.Stall > 0)
+	return f.Allowance.MayWrite && usesTurn || isDue && !isStuck, isDue && isStuck
 }
 
 // fail begins the pause after a view has failed.

@@ -432,6 +432,70 @@ func TestHangingSnapshotsKeepNoOtherGroupFromCompacting(t *testing.T) {
 	}
 }
 
+// slowCapture is a state machine whose captures and writes take a while.
+type slowCapture struct {
+	slowState
+	open *gauge
+}
+
+const slowCaptureTime = 6 * electionTimeout
+
+func (s *slowCapture) CaptureSnapshot() (raft.SnapshotView, error) {
+	time.Sleep(slowCaptureTime)
+	s.open.add(1)
+	return s, nil
+}
+
+func (s *slowCapture) WriteTo(ctx context.Context, _ io.Writer) error {
+	s.writing.add(1)
+	defer s.writing.add(-1)
+	return fixture.Sleep(ctx, slowCaptureTime)
+}
+
+func (s *slowCapture) Close() error {
+	s.open.add(-1)
+	return nil
+}
+
+func TestSlowCaptureGivesUpItsSlotAndWaitsForAnother(t *testing.T) {
+	t.Parallel()
+	const slow = 8
+	for _, stopsEarly := range []bool{false, true} {
+		var writing, open gauge
+		o := options{
+			configure: func(c *raft.HostConfig) { c.SnapshotEntries = 12 },
+			open: func(_ raft.NodeID, group raft.GroupID, _ *raft.Config, _ *recorder) (raft.StateMachine, error) {
+				if group <= slow {
+					return &slowCapture{slowState{writing: &writing}, &open}, nil
+				}
+				return new(fixture.Counter), nil
+			},
+		}
+		inBubble(t, 1, o, func(t *testing.T, f *fleet) {
+			groups := f.foundAlone(slow + 1)
+			hasSnapshot := func(group raft.GroupID) bool { return f.node("a", group).Status().SnapshotIndex > 0 }
+			for _, group := range groups {
+				for range 14 {
+					f.node("a", group).ProposeAsync(nil, nil)
+				}
+				time.Sleep(time.Millisecond)
+			}
+			time.Sleep(3 * electionTimeout)
+			require.True(t, hasSnapshot(groups[slow]))
+			time.Sleep(slowCaptureTime)
+			require.Equal(t, slow, open.peak())
+			if !stopsEarly {
+				f.eventually("all snapshots", func() bool { return !slices.ContainsFunc(groups, func(g raft.GroupID) bool { return !hasSnapshot(g) }) })
+			}
+			f.stop("a")
+			require.Zero(t, open.now, "each view is closed")
+			if !stopsEarly {
+				require.Equal(t, 4, writing.peak())
+			}
+		})
+	}
+}
+
 // gatedFirstGroup makes each Apply of group 1 pass a gate.
 func gatedFirstGroup(gate *vfs.Gate) func(raft.NodeID, raft.GroupID, *raft.Config, *recorder) (raft.StateMachine, error) {
 	return func(_ raft.NodeID, group raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
