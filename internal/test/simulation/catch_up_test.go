@@ -97,8 +97,6 @@ func (w *ward) slowLinksTo(g *simulation, away *node) {
 // awaitCatchUp requires that a member applies a command that was done after its snapshot arrived.
 func (w *ward) awaitCatchUp(g *simulation, n *node) error {
 	var target proto.Index
-	var needed []proto.Index // the snapshots until it first had all that its leader had
-	var isLevel bool
 	var leader *node
 	hasCaughtUp := w.within(catchUpTime, func() bool {
 		if len(n.arrived) > 0 && target == 0 && g.leader() != nil {
@@ -107,10 +105,6 @@ func (w *ward) awaitCatchUp(g *simulation, n *node) error {
 				w.world.Count("catch-ups that held more than the usual log")
 			}
 		}
-		if !isLevel {
-			needed = slices.Clone(n.arrived)
-			isLevel = target > 0 && n.driver != nil && leader.driver != nil && n.replica.Probe().Reached() > target-5 && n.driver.Last() == leader.driver.Last()
-		}
 		return target > 0 && n.driver != nil && n.replica.Probe().Reached() >= target
 	})
 	switch {
@@ -118,7 +112,7 @@ func (w *ward) awaitCatchUp(g *simulation, n *node) error {
 		return nil
 	case !hasCaughtUp:
 		return fmt.Errorf("a catch-up ends while the load goes on: %s has got the snapshots %v: %s", n.id, n.arrived, g)
-	case len(n.arrived) > 1 && !n.excusesSecondSnapshot(leader, len(needed) == 1):
+	case len(n.arrived) > 1 && !n.excusesSecondSnapshot(leader):
 		return fmt.Errorf("a catch-up ends after one snapshot: %s has got %v: %s", n.id, n.arrived, g)
 	}
 	w.world.Count("catch-ups under load")

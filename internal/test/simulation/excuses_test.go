@@ -66,15 +66,14 @@ var (
 	lateIllness     = limit("sick leader that still serves", 0.1, 0.1, "nothing is wrong for its callers until it fails")
 	balancing       = limit("balancing", 0, 0.1, "the operator has asked for changes of the leader")
 	flapping        = limit("flapping member", 0.1, 0.1, "in a good phase it looks like any other")
+	newSender       = limit("new leader amid a catch-up", 0.1, 0.1, "it may have compacted its log before the catch-up began, or without knowing of it")
 	unknownWitness  = limit("witness not yet known", 0.2, 0.2, "a member whose log ends before the addition of a witness cannot know that its leader is one")
 )
 
 // Faults of this library, each with the mechanism that is to mend it. The page lists some more, which no sweep needs an excuse for. Theirs
-// are the one procedure for members (a replica that knows no member), the owner of the view (a repair beside a leader that never compacted),
+// are the one procedure for members (a replica that knows no member),
 // the claims on the log (retained entries), the ledger of the volume (no early refusal) and the table of peers (a command on a slow link).
 var (
-	secondSnapshot = fault("second snapshot", 0.1, 0.1, "the owner of the view could keep the log until the follower is level, also under the next leader")
-	sharedSlot     = fault("shared slot", 0, 1, "the owner of the view could give up a slot that it cannot use")
 	logOverrun     = fault("overrun of LogBytes", 0, 2, "the ledger of the volume could grant each batch before it is taken")
 	leftIntent     = fault("intent left behind", 0.1, 0.1, "the one procedure for members could end it")
 	missedSurvivor = fault("Create after a recovery", 0, 0.1, "the one procedure for members could let the replica wait to be added")
@@ -217,20 +216,6 @@ func (s *simulation) graceOfRestart() time.Duration {
 	return recoveryTime
 }
 
-// graceOfSlot lets each other group keep the only slot of a host for three election timeouts.
-func (s *simulation) graceOfSlot() time.Duration {
-	m := s.nodes[0].host
-	if m == nil {
-		return 0
-	}
-	return s.grant(sharedSlot, m.sizes.slots == 1 && s.leader() == nil, time.Duration(3*(m.sizes.groups-1))*electionTimeout)
-}
-
-// graceOfCapture waits until a capture that hangs has lost the only slot.
-func (r *hostRun) graceOfCapture(noisy *simulation) time.Duration {
-	return r.grant(sharedSlot, r.sizes.slots == 1 && slices.ContainsFunc(noisy.nodes, (*node).hangsInCapture), 11*electionTimeout)
-}
-
 // graceOfFlood gives each command of a flood that was done since a count its time.
 func (s *simulation) graceOfFlood(doneBefore int) time.Duration {
 	return s.grant(backlog, s.floodDone > doneBefore, time.Duration(s.floodDone-doneBefore)*floodCommandTime)
@@ -357,10 +342,10 @@ func (w *ward) graceOfSlowMajority(p *patient, stopped int) time.Duration {
 		w.grant(flapping, !p.isQuorum(p.members.committed, isSteady), 5*recoveryTime))
 }
 
-// excusesSecondSnapshot holds if the sender of the first lacks space or no longer leads, or if the member had been level with it before the second.
-func (n *node) excusesSecondSnapshot(sender *node, wasLevel bool) bool {
+// excusesSecondSnapshot holds if the sender of the first lacks space, or no longer leads.
+func (n *node) excusesSecondSnapshot(sender *node) bool {
 	return n.excuse(shortage, sender.wasShortOfSpace() && n.settings.volumeBytes > 0) ||
-		n.excuse(secondSnapshot, wasLevel || sender.driver == nil || sender.driver.Term() != n.arrivedIn)
+		n.excuse(newSender, sender.driver == nil || sender.driver.Term() != n.arrivedIn)
 }
 
 func TestPageOfGuaranteesListsTheExcuses(t *testing.T) {

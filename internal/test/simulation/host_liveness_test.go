@@ -3,7 +3,6 @@ package simulation
 import (
 	"fmt"
 	"slices"
-	"time"
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/finding"
@@ -224,7 +223,7 @@ func (r *hostRun) checkNeighbours(noisy *simulation) error {
 	for range 8 {
 		r.world.RunUntil(r.world.Now()+heartbeatInterval/2, r.hasFailed)
 		for _, g := range r.groups {
-			if g != noisy && !g.commitsSoon(r.hasFailed, func() time.Duration { return r.graceOfCapture(noisy) }) {
+			if g != noisy && !g.commitsSoon(r.hasFailed) {
 				return fmt.Errorf("liveness beside a noisy group: no command was done: %s; the noisy one is %s", g, noisy)
 			}
 		}
@@ -237,10 +236,8 @@ func (r *hostRun) checkNeighbours(noisy *simulation) error {
 	return noisy.awaitHealth(r.hasFailed)
 }
 
-func (n *node) hangsInCapture() bool { return n.isBlocked && n.task != nil && n.task.Capture != nil }
-
 // commitsSoon reports whether a command is done within a few election timeouts, which allow for a change of leader.
-func (s *simulation) commitsSoon(stop func() bool, graces ...grace) bool {
+func (s *simulation) commitsSoon(stop func() bool) bool {
 	isDone := false
 	return s.await(6*electionTimeout, func() bool { return isDone || stop() }, func() bool {
 		if leader := s.leader(); leader != nil {
@@ -248,5 +245,5 @@ func (s *simulation) commitsSoon(stop func() bool, graces ...grace) bool {
 			leader.propose(op, func() { isDone = isDone || op.Outcome == sim.Done })
 		}
 		return false
-	}, graces...)
+	})
 }

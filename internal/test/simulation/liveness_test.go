@@ -89,7 +89,7 @@ func (s *simulation) awaitFreshCommand(stop func() bool) (fresh string, err erro
 	if !s.hasBegun() {
 		limit = 2 * recoveryTime // for the founding
 	}
-	for flooded := s.floodDone; !s.await(limit, stop, isDone, s.graceOfSlot, s.graceOfRestart, s.graceOfAddresses, s.graceOfDamage, s.graceOfFullWitness); {
+	for flooded := s.floodDone; !s.await(limit, stop, isDone, s.graceOfRestart, s.graceOfAddresses, s.graceOfDamage, s.graceOfFullWitness); {
 		if limit = s.graceOfFlood(flooded); limit == 0 {
 			return "", fmt.Errorf("liveness: no fresh command was done in time: %s", s)
 		}
