@@ -179,7 +179,7 @@ type Config struct {
 
 	// SnapshotEntries and SnapshotBytes say when the node takes a snapshot and compacts its log: after that many
 	// applied entries or bytes of entries, whichever comes first. The entries must also be at least as large as the
-	// last snapshot. Default 100,000 and 32 MiB.
+	// last snapshot. Members take turns, so some are up to a quarter later. Default 100,000 and 32 MiB.
 	SnapshotEntries, SnapshotBytes int
 
 	// TrailingEntries is how many entries before a snapshot are kept for lagging followers, up to SnapshotBytes.

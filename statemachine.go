@@ -181,14 +181,14 @@ type StreamingStateMachine interface {
 
 	// RestoreFrom replaces the whole state with what a view has written. It must read r up to io.EOF, and return any
 	// other error of r. The node then restores again, so RestoreFrom must also replace an incomplete state. Its own
-	// errors stop the node. It may wait for an open view to be closed, but not for the node.
+	// errors stop the node. It may wait for an open view to be closed, but not for the node. r fails once ctx has ended.
 	RestoreFrom(ctx context.Context, r io.Reader) error
 }
 
 // SnapshotView is the state of a state machine at one moment.
 type SnapshotView interface {
 	// WriteTo writes the state. It is called at most once, while commands are applied. It must return the error of a
-	// failed write, and should return soon after ctx has ended.
+	// failed write, and should return soon after ctx has ended. w fails from then on.
 	WriteTo(ctx context.Context, w io.Writer) error
 
 	// Close releases the view. It is always called, once.

@@ -78,7 +78,8 @@ func restore(ctx context.Context, fsm hashicorp.FSM, r io.Reader) error {
 	return err
 }
 
-// stateReader ends with its context. It repeats its first error, which an FSM may have ignored.
+// stateReader ends with its context, which the files of an import and the reader of a node of version 0.4.0 do not. It repeats its
+// first error, which an FSM may have ignored.
 type stateReader struct {
 	ctx context.Context
 	r   io.Reader
