@@ -22,6 +22,7 @@ type commands struct {
 	last            proto.Index
 	unfinished      []batchSize // the batches that are not yet both applied and on its own disk, in order
 	unfinishedBytes int         // their sizes added up
+	finishedBytes   int64       // of all that have left that list
 }
 
 // batchSize is the size of a batch in the log; see [CommandBatch.Size].
@@ -34,6 +35,7 @@ type batchSize struct {
 func (c *commands) finish(upTo proto.Index) {
 	for len(c.unfinished) > 0 && c.unfinished[0].last <= upTo {
 		c.unfinishedBytes -= c.unfinished[0].bytes
+		c.finishedBytes += int64(c.unfinished[0].bytes)
 		c.unfinished = c.unfinished[1:]
 	}
 }

@@ -28,7 +28,7 @@ func (d *Driver) lagFacts() readiness.Facts {
 
 // penalty returns what counts against this node as a leader.
 func (d *Driver) penalty() fitness.Penalty {
-	penalty := max(d.lag.Penalty(d.lagFacts()), d.state.Penalty(), d.damage.Penalty(&d.turn))
+	penalty := max(d.lag.Penalty(d.lagFacts()), d.state.Penalty(), d.damage.Penalty(&d.turn), d.leading.Penalty(&d.turn))
 	if d.room.IsFull() {
 		penalty = max(penalty, d.room.Penalty(d.spaceFacts()))
 	}
@@ -57,7 +57,7 @@ func (d *Driver) load() leading.Load {
 	unfinished := d.commands.unfinishedBytes
 	return leading.Load{
 		UnfinishedBytes: unfinished, IsThrottled: unfinished >= d.settings.MaxUnappliedBytes, IsRestoring: d.restore.IsUnderWay(&d.turn),
-		SaveWait: d.lag.SaveWait(d.turn.Now), AppliedAt: d.lag.AppliedAt(), SpooledAt: d.state.SpooledAt(),
+		SaveWait: d.lag.SaveWait(d.turn.Now), AppliedAt: d.lag.AppliedAt(), SpooledAt: d.state.SpooledAt(), Reach: d.peers.Reach(&d.turn),
 	}
 }
 
@@ -66,7 +66,7 @@ func (d *Driver) leadingFacts() leading.Facts {
 	return leading.Facts{
 		Turn: t, Load: d.load(),
 		IsStuck: d.room.IsStuck(), IsFullAlone: d.room.IsFull() && d.room.IsFullAlone(d.spaceFacts()), IsExhausted: d.room.IsExhausted(),
-		FailsFollower: d.damage.FailsFollower(t), NeedsRepair: d.damage.ToRepair() != nil,
+		FailsFollower: d.damage.FailsFollower(t), NeedsRepair: d.damage.ToRepair() != nil, ViewObstacle: d.state.Obstacle(t),
 		HasOperation: d.restore.HasCaller(t) || d.members.HasCallers() || d.catchUp.IsUnderWay(t),
 	}
 }

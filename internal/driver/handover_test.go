@@ -2,11 +2,14 @@ package driver
 
 import (
 	"errors"
+	"syscall"
 	"testing"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/leading"
 	"github.com/raft/raft/internal/driver/rescue"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store"
 	"github.com/stretchr/testify/require"
 )
 
@@ -37,4 +40,29 @@ func TestHandoverThatIsNotSentEndsWithItsReason(t *testing.T) {
 	r.resume("c")
 	r.pass(3 * electionTimeout)
 	require.Equal(t, proto.Leader, r.core("a").Role())
+}
+
+// A stop takes the place of a handover that is not sent, and may choose the same successor.
+func TestHandoverOfAStopOutlastsTheReasonOfAnEarlierOne(t *testing.T) {
+	r := withDamagedLeader(t)
+	stop := new(decision)
+	r.do("a", leading.TransferRequested{Leaves: true, Done: stop.end(t)})
+	r.do("a", rescue.ScrubDone{})
+	require.NotNil(t, r.core("a").Handover())
+}
+
+func TestLeaderThatCannotOpenItsSnapshotHandsOver(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.isolate("c")
+	r.propose("a", "1", "2", "3", "4", "5")
+	r.pass(2 * electionTimeout)
+	r.takeSnapshot("a")
+	refuseToOpen(store.SnapshotsOf(r.node("a")).FS, ".snap", syscall.EMFILE)
+	r.heal()
+	r.pass(7 * electionTimeout)
+	require.EqualValues(t, "a", r.leader(), "that may pass")
+	r.pass(3 * electionTimeout)
+	require.EqualValues(t, "b", r.leader())
+	require.Equal(t, r.core("b").Log().Last(), r.core("c").Log().Last())
 }

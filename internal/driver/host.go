@@ -27,7 +27,7 @@ func (d *Driver) Allow(a part.Allowance) {
 func (d *Driver) Demand(now time.Duration) part.Demand {
 	defer d.setNow(d.setNow(now))
 	t := &d.turn
-	demand := part.Demand{CachedBytes: t.Log().CachedBytes(), ProposedBytes: d.commands.unfinishedBytes}
+	demand := part.Demand{CachedBytes: t.Log().CachedBytes(), ProposedBytes: d.commands.unfinishedBytes, FinishedBytes: d.commands.finishedBytes}
 	if !t.Leads() {
 		demand.ReceivedBytes = int(t.Log().BytesAfter(t.Log().Durable()))
 	}

@@ -34,6 +34,7 @@ type Budgets struct {
 
 	snapshotRate int
 	feeding      atomic.Int64 // replicas that divide that rate
+	finished     atomic.Int64 // see [part.Allowance.FinishedBytes]
 }
 
 // maxSnapshots is how many snapshots a host writes at once, how many it sends, and how many it receives.
@@ -79,7 +80,7 @@ type share struct {
 	election               budget.Claim
 	ownSpace, ownUnwritten int64
 	ownLacking, ownFeeding int64
-	pinned                 int64
+	pinned, ownFinished    int64
 	pinLog                 func(int64)
 	writesLater            bool          // see [part.Demand]
 	lastChunk              time.Duration // when it arrived
@@ -118,6 +119,7 @@ func (r *Replica) allowance() part.Allowance {
 		InflightBytes: int(max(1, s.Received.Size/4/feeding)), // well within what a host like this one takes
 		SnapshotRate:  max(1, s.snapshotRate/int(feeding)),
 		ProposedBytes: int(s.Proposals.Used()),
+		FinishedBytes: s.finished.Load(),
 		OthersSpace:   s.space.Load() - s.ownSpace,
 		LogBytes:      logBytes,
 		LogCeiling:    r.settings.LogCeiling(logBytes, s.ownUnwritten),
@@ -135,6 +137,8 @@ func (s *share) hold(demand part.Demand) {
 	setPart(&s.unwritten, &s.ownUnwritten, demand.Unwritten)
 	setPart(&s.Lacking, &s.ownLacking, int64(proto.BoolToUint(demand.LacksSpace)))
 	setPart(&s.feeding, &s.ownFeeding, int64(proto.BoolToUint(demand.IsFeeding)))
+	s.ownFinished = min(s.ownFinished, demand.FinishedBytes) // the sum never falls
+	setPart(&s.finished, &s.ownFinished, demand.FinishedBytes)
 	if demand.Pinned != s.pinned {
 		s.pinned = demand.Pinned
 		s.pinLog(s.pinned)

@@ -23,6 +23,7 @@ func (l *Leadership) Consider(f Facts) core.Event {
 		return e
 	}
 	l.noteAbsences(f.Turn)
+	l.noteObstacles(f)
 	for i := range reasons {
 		if fact := reasons[i].fact(l, f); fact != "" && f.Now >= l.nextAttempt(f.Turn, &reasons[i]) {
 			if e := l.giveUp(f, i, fact); e != nil {
@@ -97,7 +98,7 @@ func (l *Leadership) giveUp(f Facts, row int, fact string) core.Event {
 		l.noteAttempt(f)
 		return core.ResignationRequested{Because: fact, Abstains: r.abstains}
 	}
-	if e := l.Settle(t); e != nil || f.Handover() != nil || !r.isUrgent && !mayHandOver(f) { // no caller of the last one is to wait for this one
+	if e := l.Settle(t); e != nil || f.Handover() != nil || !r.isUrgent && !l.mayHandOver(f) { // no caller of the last one is to wait for this one
 		return e
 	}
 	accepts := func(p *part.Follower) bool { return l.considers(t, r, p) && r.accepts(l, f, p) }
@@ -115,14 +116,17 @@ func (l *Leadership) giveUp(f Facts, row int, fact string) core.Event {
 	if r.isUrgent {
 		l.record.Add(f.Now, f.ID(), fitness.Minor, f.ElectionTimeout())
 	}
+	if r.takesLeave {
+		l.leave.begin(t)
+	}
 	l.offered = offer{to, row}
 	return core.HandoverRequested{To: to, HasFailed: !r.isRoutine, IsUrgent: r.isUrgent}
 }
 
 // mayHandOver reports whether this leader may begin a handover of its own accord. It commits an entry first,
 // unless a follower may wait for what it withholds, lacks or cannot read: the commit may depend on that follower.
-func mayHandOver(f Facts) bool {
-	return f.CommittedInTerm() || f.WithholdsNeededSnapshot() || f.IsWitness() || f.FailsFollower
+func (l *Leadership) mayHandOver(f Facts) bool {
+	return f.CommittedInTerm() || f.WithholdsNeededSnapshot() || f.IsWitness() || f.FailsFollower || unreadableState(l, f) != ""
 }
 
 // AddSleeperNeed wakes a sleeping leader for each reason that applies and may find a successor. One that is awake tries

@@ -3,6 +3,7 @@ package leading
 import (
 	"cmp"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/raft/raft/internal/core"
@@ -22,6 +23,9 @@ type service struct {
 	bytes int           // that were ahead of the entry, in all groups of its host
 	grace time.Duration // for the largest command among them
 
+	movedAt  time.Duration // when a voter last got nearer to the entry, or the queue of the host moved
+	finished int64         // Allowance.FinishedBytes when that queue last did
+
 	debt, debtAt time.Duration // waits of an election timeout or more add to it, and the time between them pays it off
 }
 
@@ -33,12 +37,17 @@ func (s *service) debtWith(now time.Duration) time.Duration {
 // lateFactor is how many times as long as under another voter the entries of a late leader wait.
 const lateFactor = 4
 
-// patienceTimeouts is how many election timeouts a leader bears with a delay that may be no fault of its own: a queue
-// on the links of its host, or a pause of the state machine, as every member has for its snapshots.
+// patienceTimeouts is how many election timeouts a leader bears with a delay that may be no fault of its own. Every
+// member has pauses for its snapshots. And links may have changed since the last probes, whose next results arrive within this time.
 const patienceTimeouts = 8
 
 // largeCommandBytes is the size from which a command may take its time.
 const largeCommandBytes = 128 << 10
+
+// thinLinkTime returns how long some bytes take on the thinnest link that passes a probe.
+func thinLinkTime(t *part.Turn, bytes int) time.Duration {
+	return time.Duration(float64(t.ElectionTimeout()) * float64(bytes) / proto.ProbeBytes)
+}
 
 // Time times the last entry of a leader, unless an earlier one still waits.
 func (l *Leadership) Time(t *part.Turn, load Load) {
@@ -47,10 +56,10 @@ func (l *Leadership) Time(t *part.Turn, load Load) {
 		done = t.Finished()
 	}
 	if done >= s.Index && s.Age(t.Now) >= t.ElectionTimeout() {
-		s.debt, s.debtAt = s.debtWith(t.Now), t.Now
+		s.debt, s.debtAt = min(s.debtWith(t.Now), 2*patienceTimeouts*t.ElectionTimeout()), t.Now
 	}
 	if s.Update(t.Now, done, t.Log().Last()) {
-		s.bytes, s.grace = max(load.UnfinishedBytes, t.Allowance.ProposedBytes), 0
+		s.bytes, s.grace, s.finished = max(load.UnfinishedBytes, t.Allowance.ProposedBytes), 0, t.Allowance.FinishedBytes
 	}
 }
 
@@ -61,7 +70,13 @@ func (l *Leadership) Excuse(t *part.Turn, load Load) {
 		return
 	}
 	s.Since = max(s.Since, s.excusedUntil(t, load))
+	if finished := t.Allowance.FinishedBytes; finished >= s.finished+patienceTimeouts*proto.ProbeBytes { // as on the thinnest link
+		s.movedAt, s.finished = t.Now, finished
+	}
 	for _, p := range t.Followers {
+		if max(t.Commit(), p.Match()) < s.Index && t.Configuration().Votes(p.ID()) {
+			s.movedAt = max(s.movedAt, p.AdvancedAt)
+		}
 		if t.Commit() < s.Index && t.Configuration().Votes(p.ID()) {
 			bytes, entries := p.OldestInflight()
 			s.bytes, s.grace = max(s.bytes, bytes), max(s.grace, core.SlowLinkTime(bytes/max(1, entries)))
@@ -86,7 +101,8 @@ func (s *service) excusedUntil(t *part.Turn, load Load) (until time.Duration) {
 		return max(until, load.SpooledAt)
 	}
 	needed := max(t.Commit(), inherited)
-	if t.MajorityInContact(true, func(p *part.Follower) bool { return p.Match() >= needed }) {
+	isCutOff := load.Reach.HasLostMajority(reach.Seat{Voters: t.Configuration()}) // another leader would send faster
+	if isCutOff || t.MajorityInContact(true, func(p *part.Follower) bool { return p.Match() >= needed }) {
 		return until
 	}
 	for _, p := range t.Followers { // a commit needs one that catches up
@@ -104,19 +120,22 @@ func (s *service) excusedUntil(t *part.Turn, load Load) (until time.Duration) {
 	return until
 }
 
-// lateness is the fact of a reason to hand over. A leader on probation has handed over for it before, and that may not have
-// helped. So only a standstill counts then.
+// lateness is the fact of a reason to hand over. Only a standstill counts at once, and other waits once they have added up. A leader
+// on probation has handed over for it before, and that may not have helped. So it stays while the thinnest link would be no faster.
 func lateness(l *Leadership, f Facts) string {
 	s, timeout := &l.service, f.ElectionTimeout()
 	if s.Age(f.Now) < timeout+s.grace {
 		return ""
 	}
-	waitsForMachine := s.Index <= min(f.Commit(), f.Log().Durable())
-	if waitsForMachine && s.debtWith(f.Now) < patienceTimeouts*timeout {
+	isCommitted, batch := s.Index <= f.Commit(), min(s.bytes, f.Settings().MaxBatchBytes)
+	waitsForMachine := isCommitted && s.Index <= f.Log().Durable()
+	isUnderWay := !isCommitted && f.Now < max(s.Since, s.movedAt)+timeout+thinLinkTime(f.Turn, batch)
+	if (waitsForMachine || isUnderWay) && s.debtWith(f.Now) < patienceTimeouts*timeout {
 		return ""
 	}
-	isMoving := f.Now < f.AppliedAt+2*timeout+core.SlowLinkTime(min(s.bytes, f.Settings().MaxBatchBytes))
-	return factIf(!isMoving || f.Now >= l.record.Until(f.ID()), "its entries wait much longer than they would under another voter")
+	isApplying := f.Now < f.AppliedAt+2*timeout+core.SlowLinkTime(batch)
+	isBearable := isApplying && (isCommitted || s.Age(f.Now) < 2*timeout+thinLinkTime(f.Turn, s.bytes))
+	return factIf(!isBearable || f.Now >= l.record.Until(f.ID()), "its entries wait much longer than they would under another voter")
 }
 
 // isFaster reports whether this leader is late compared with a follower. Entries that are not committed would need a
@@ -127,9 +146,16 @@ func isFaster(l *Leadership, f Facts, p *part.Follower) bool {
 		return false
 	}
 	own, apply := reach.Never, p.ApplyWait.Recent(now)
-	if f.Commit() >= s.Index {
+	hasCommitted := func(q *part.Follower) bool {
+		return MaySucceed(f.Turn, q) && f.IsInContact(q) && q.Match() >= f.Commit()
+	}
+	switch {
+	case f.Commit() >= s.Index:
 		own = f.SaveWait
-	} else if p.Match() < f.Commit() { // it cannot apply what this leader fails to send
+	case p.Match() >= f.Commit():
+	case slices.ContainsFunc(f.Followers, hasCommitted): // that one would be elected in its place
+		return false
+	default: // it cannot apply what this leader fails to send
 		apply = 0
 	}
 	save := reach.Never - time.Duration(f.Quorum(uint64(reach.Never-own), func(q *part.Follower) uint64 {
@@ -139,7 +165,7 @@ func isFaster(l *Leadership, f Facts, p *part.Follower) bool {
 		return uint64(reach.Never - q.SaveWait.Recent(now))
 	}))
 	transfer := p.Reach.Seconds()
-	if now < max(s.Since, f.AppliedAt)+patienceTimeouts*f.ElectionTimeout()+s.grace { // a queue explains no standstill
+	if now < max(s.Since, s.movedAt, f.AppliedAt)+patienceTimeouts*f.ElectionTimeout()+s.grace { // a queue explains no standstill
 		transfer *= 1 + float64(s.bytes)/proto.ProbeBytes
 	}
 	return s.Age(now).Seconds() > lateFactor*(transfer+save.Seconds()+apply.Seconds())

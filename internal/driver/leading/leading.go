@@ -2,7 +2,8 @@
 // vote depends on them. docs/internals/leadership.md has the rules.
 //
 //   - reasons.go: the table of all reasons to hand over unasked. handover.go: how a leader acts on it.
-//   - lateness.go: whether another voter would serve faster. successor.go: who follows.
+//   - lateness.go: whether another voter would serve faster. snapshots.go: whether this one fails a follower that needs the state.
+//   - successor.go: who follows.
 //   - transfer.go: callers that want another leader. slot.go: how many elections a host begins at once.
 package leading
 
@@ -12,6 +13,7 @@ import (
 	"github.com/raft/raft/internal/driver/fitness"
 	"github.com/raft/raft/internal/driver/part"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/reach"
 )
 
 // Leadership is what a node knows about its own and other members' fitness to lead.
@@ -21,6 +23,7 @@ type Leadership struct {
 	record   fitness.Record           // of the members that have failed as leaders, this node among them
 	followed proto.NodeID             // the last leader, unless it has handed over
 	attempts map[string]time.Duration // when it last gave up leadership, by the name of the reason
+	leave    leave
 	order    order
 	slot     slot
 
@@ -36,6 +39,8 @@ type tenure struct {
 	service   service
 	offered   offer
 	absences  part.Each[absence]
+
+	deprivedSince part.Each[time.Duration] // see [Leadership.noteObstacles]; 0: it is not
 }
 
 // Settings are the parts of Config that concern leadership.
@@ -55,6 +60,8 @@ type Facts struct {
 	FailsFollower bool // it cannot read what one needs
 	NeedsRepair   bool
 	HasOperation  bool // a change of the leader would fail a caller's operation, or begin a catch-up anew
+
+	ViewObstacle string // why no view of the state can be had at present
 }
 
 // Load is how the entries of a leader fare.
@@ -66,6 +73,7 @@ type Load struct {
 	SaveWait  time.Duration
 	AppliedAt time.Duration // when the applied index last grew
 	SpooledAt time.Duration // when the state machine last waited for a view
+	Reach     reach.Table   // what its own probes show
 }
 
 // New returns that of a node which knows of no leader.

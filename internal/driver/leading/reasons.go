@@ -27,6 +27,7 @@ type reason struct {
 	abstains       bool // after stepping down it lets the others elect a leader
 	isUrgent       bool // this node may be unable to commit, so it waits for nothing
 	isRoutine      bool // this node has not failed: operators get no warning, and it gets no probation
+	takesLeave     bool // no other leader hands over to this node for a while
 	needsSlot      bool // it waits for an election slot, because all groups of a host may have it at once
 }
 
@@ -41,6 +42,7 @@ var reasons = []reason{
 	{name: forLargeCommand, fact: largeCommand, accepts: hasSpace, pause: 10, outlastsTerm: true},
 	{name: "damaged read", fact: damagedRead, accepts: isNoWorse, pause: 2},
 	{name: "damaged files", fact: damagedFiles, accepts: isNoWorse, first: 1, pause: 4},
+	{name: "unreadable state", fact: unreadableState, accepts: isFit, pause: 10, takesLeave: true},
 	{name: "lateness", fact: lateness, accepts: isFaster, pause: 2, isUrgent: true, needsSlot: true},
 	{name: "no calls", fact: uncallability, accepts: reachesMajority, first: 2, pause: 2, isUrgent: true, needsSlot: true},
 	{name: "unready", fact: unreadiness, accepts: isFit, first: 1, pause: 10},

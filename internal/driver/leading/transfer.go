@@ -37,9 +37,9 @@ type waiter struct {
 	end       string      // why the handover has ended then
 }
 
-// PostponeTimeouts is for how many election timeouts a transfer waits for its successor. With the
+// postponeTimeouts is for how many election timeouts a transfer waits for its successor. With the
 // handover it fits into the time of a forwarded call.
-const PostponeTimeouts = 8
+const postponeTimeouts = 8
 
 // Request takes the place of a caller whose handover has not begun. Resume must follow.
 func (l *Leadership) Request(t *part.Turn, e TransferRequested) {
@@ -48,7 +48,7 @@ func (l *Leadership) Request(t *part.Turn, e TransferRequested) {
 		because = fmt.Sprintf("%s is stopping", t.ID())
 	}
 	l.endPostponed(t, fmt.Errorf("%w: %s", proto.ErrTransferFailed, because))
-	l.postponed = &transfer{e, t.Now + PostponeTimeouts*t.ElectionTimeout()}
+	l.postponed = &transfer{e, t.Now + postponeTimeouts*t.ElectionTimeout()}
 }
 
 // Resume hands over once the successor can serve, or is no worse than this node. What a restarted successor reports may
@@ -106,6 +106,7 @@ func (l *Leadership) begin(t *part.Turn, to proto.NodeID) core.Event {
 	if l.waiter != nil {
 		l.endWait(t, l.waiter.inDoubt("a later transfer has begun"))
 	}
+	l.offered = offer{} // its reason has no bearing on this handover
 	l.waiter, l.postponed = &waiter{transfer: *l.postponed, successor: to, deadline: t.Now + 2*t.ElectionTimeout()}, nil
 	return core.HandoverRequested{To: to, IsNamed: l.waiter.To != ""}
 }

@@ -17,6 +17,8 @@ type Allowance struct {
 	SnapshotRate  int
 	ProposedBytes int // of all replicas, which share the links of the host
 
+	FinishedBytes int64 // that have ever left ProposedBytes by being applied, which shows whether that queue moves
+
 	OthersSpace int64 // the sum of the other replicas' Demand.Space
 	LogBytes    int64 // of all replicas, with the entries that are not written yet
 	LogCeiling  int64 // how far this replica's commands may raise that; 0: no limit
@@ -37,6 +39,8 @@ type Demand struct {
 	CachedBytes   int // of entries in memory
 	ProposedBytes int // of a leader's commands that are not yet both applied and on its own disk
 	ReceivedBytes int // of a follower's entries that are not on its disk yet
+
+	FinishedBytes int64 // of the commands that have left ProposedBytes in this term
 
 	Space      int64 // of the volume, which the entries that it has accepted will still take: in the log, and in its next snapshot
 	Unwritten  int64 // the part for the log

@@ -12,7 +12,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/raft/raft/internal/driver/leading"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/test/testenv"
 )
@@ -77,7 +76,6 @@ var (
 	logOverrun     = fault("overrun of LogBytes", 0, 2, "the ledger of the volume could grant each batch before it is taken")
 	leftIntent     = fault("intent left behind", 0.1, 0.1, "the one procedure for members could end it")
 	missedSurvivor = fault("Create after a recovery", 0, 0.1, "the one procedure for members could let the replica wait to be added")
-	lateHandover   = fault("late handover", 0.1, 0.1, "the table of handovers could judge a leader by how its waits grow")
 )
 
 func (e *excuse) event() string { return "excused: " + e.name }
@@ -183,9 +181,9 @@ func (s *simulation) excusesStandstill() bool {
 
 // Progress after the faults.
 
-// lastCopyTime is how long a leader with the only copy of some data takes to give up. It tries ten times to hand
-// over, and then waits for another leader.
-const lastCopyTime = (10*(leading.PostponeTimeouts+1) + 40) * electionTimeout
+// lastCopyTime is how long a leader with the only copy of some data takes to give up. It tries to hand over for 20
+// election timeouts, and then waits for another leader.
+const lastCopyTime = (20 + 40) * electionTimeout
 
 // graceOfDamage waits for a damaged member without which nobody can lead, or for the operator who undoes the damage of one that the majority needs.
 func (s *simulation) graceOfDamage() time.Duration {
@@ -306,21 +304,14 @@ func (w *ward) excusesUnrest(p *patient) bool {
 	needs := func(is func(*node) bool) bool {
 		return !p.isQuorum(p.members.committed, func(n *node) bool { return w.isHealthy(n) && (n.driver == nil || !is(n)) })
 	}
-	leader := p.simulation.leader()
 	return w.excuse(fullWitness, w.world.Now() <= p.witnessFullAt+electionTimeout) || // its leader learns of room with a heartbeat
 		w.excuse(balancing, w.hosts != nil && w.hosts.sizes.balances && p.isServed()) ||
-		w.excuse(divergedState, needs(func(n *node) bool { return n.driver.IsDiverged() && n.wasShortOfSpace() })) || // it keeps its log
-		w.excuse(lateHandover, leader != nil && !w.isHealthy(leader) && needs(func(n *node) bool { return n.last < leader.driver.Compacted().Index }))
+		w.excuse(divergedState, needs(func(n *node) bool { return n.driver.IsDiverged() && n.wasShortOfSpace() })) // it keeps its log
 }
 
-// excusesLateRecovery holds if the time for a new leader counts from when a sick one has last done a command.
+// excusesLateRecovery holds if the time for a new leader counts from when a sick one has last done a command promptly.
 func (w *ward) excusesLateRecovery(p *patient) bool {
-	return w.excuse(lateIllness, w.world.Now() < p.servedSickAt+recoveryTime) || w.excuse(lateHandover, w.world.Now() < p.doneSickAt+recoveryTime)
-}
-
-// excusesSickLeader holds if one that has been sick since then still completes commands. It may never give way.
-func (w *ward) excusesSickLeader(p *patient, since time.Duration) bool {
-	return w.excuse(lateHandover, p.doneSickAt > since+4*recoveryTime)
+	return w.excuse(lateIllness, w.world.Now() < p.servedSickAt+recoveryTime)
 }
 
 // excusesOutage holds if all were ready, and the others do not serve without a member that was stopped.

@@ -246,7 +246,6 @@ type patient struct {
 	servedAt     time.Duration // when a command was last done promptly
 	hasDone      bool          // any command
 	servedSickAt time.Duration // likewise, by a sick leader
-	doneSickAt   time.Duration // likewise, however late
 
 	leader    *node
 	term      proto.Term
@@ -279,9 +278,6 @@ func (p *patient) noteDone(isPrompt, isBySick bool) {
 	p.hasDone = true
 	if isPrompt {
 		p.servedAt = now
-	}
-	if isBySick {
-		p.doneSickAt = now
 	}
 	if isPrompt && isBySick {
 		p.servedSickAt = now
@@ -319,7 +315,7 @@ func (w *ward) checkService() error {
 			default:
 				return fmt.Errorf("a healthy majority serves, and keeps its leader: not beside the sick machines %v since %v: %s", w.sick, began, p.simulation)
 			}
-			isCalm = isCalm && (w.world.Now() >= p.calmSince+calmTime || w.excusesSickLeader(p, began))
+			isCalm = isCalm && w.world.Now() >= p.calmSince+calmTime
 		}
 	}
 	w.world.Count("majorities that served beside sick members")

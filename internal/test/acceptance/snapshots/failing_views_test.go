@@ -1,0 +1,88 @@
+package snapshots_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/fixture"
+)
+
+// A leader that cannot give a follower its state lets another voter try.
+
+func failToWrite(context.Context, int) error { return fixture.ErrMachine }
+
+func TestLeaderThatCannotReadItsStateHandsOver(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		write  fixture.PieceHook
+		within time.Duration
+		cause  string
+	}{
+		"the view fails": {failToWrite, 16 * electionTimeout, fixture.ErrMachine.Error()},
+		"the view hangs": {blockAt(3, nil), 50 * electionTimeout, "the state is not being read any further"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			core, warnings := observer.New(zap.WarnLevel)
+			logged := func(o *fixture.Options) {
+				o.Each = func(_ raft.NodeID, config *raft.Config) { config.Logger = zap.New(core) }
+			}
+			inStreamCluster(t, logged, func(t *testing.T, c streamCluster) {
+				c.Prefer("a", 1)
+				c.Database("a").OnWrite(test.write)
+				c.leaveBehind("c")
+				c.Start("c")
+				c.Eventually(test.within, "b leads", func() bool { return c.IsLeader("b") })
+				c.awaitState("c")
+				lines := warnings.FilterMessage("cannot send snapshot").All()
+				require.Len(t, lines, 1)
+				require.Contains(t, lines[0].ContextMap()["because"], test.cause)
+
+				time.Sleep(100 * electionTimeout)
+				require.True(t, c.IsLeader("b"), "a is preferred in vain")
+				c.Eventually(200*electionTimeout, "the return of a", func() bool { return c.IsLeader("a") })
+			})
+		})
+	}
+}
+
+func TestLeadershipDoesNotCircleIfAllViewsFail(t *testing.T) {
+	t.Parallel()
+	inStreamCluster(t, nil, func(t *testing.T, c streamCluster) {
+		c.Database("a").OnWrite(failToWrite)
+		c.Database("b").OnWrite(failToWrite)
+		c.leaveBehind("c")
+		term := c.Status("a").Term
+		c.Start("c")
+		time.Sleep(200 * electionTimeout)
+		require.Equal(t, term+1, c.Status("a").Term)
+		time.Sleep(1000 * electionTimeout)
+		require.Equal(t, term+3, c.Status("a").Term, "each has a second turn, and then waits four times as long")
+
+		c.Database(c.Leader()).OnWrite(nil)
+		c.awaitState("c")
+	})
+}
+
+// Each view takes longer to begin than a leader leaves leadership to others at first.
+func TestViewsThatAreSlowToBeginGetTheirTime(t *testing.T) {
+	t.Parallel()
+	inStreamCluster(t, nil, func(t *testing.T, c streamCluster) {
+		for _, id := range []raft.NodeID{"a", "b"} {
+			c.Database(id).OnWrite(func(ctx context.Context, piece int) error {
+				if piece > 0 {
+					return nil
+				}
+				return fixture.Sleep(ctx, 300*electionTimeout)
+			})
+		}
+		c.leaveBehind("c")
+		c.Start("c")
+		c.Eventually(1000*electionTimeout, "its state", func() bool { return c.Database("c").Count() == c.Database("a").Count() })
+	})
+}
