@@ -187,7 +187,7 @@ func (o *Owner) Demand(f Facts) (writes, writesLater bool) {
 // fail begins the pause after a view has failed.
 func (o *Owner) fail(t *part.Turn, err error) {
 	o.lastError, o.retryAt = proto.ErrorText(err), t.Now+retryDelay
-	t.Info("no snapshot taken", "", "%s", o.lastError)
+	t.Warn("no snapshot taken", "", "%s", o.lastError)
 }
 
 // retryDelay is that pause. A caller that wants a snapshot does not wait for it.
