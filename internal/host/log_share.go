@@ -17,7 +17,7 @@ import (
 // A log may be pinned: it stands in for a state, as the pieces of a restore do. That part counts for no limit, and other groups do
 // not see it. It still makes its own log long, which is then compacted as soon as it can be.
 //
-// Witnesses cannot compact at will. Together they stop a sixteenth below the ceiling, which is what their windows add up to.
+// Witnesses cannot compact at will. Together they stop a sixteenth below the ceiling, which is what their smallest windows add up to.
 //
 // The longest logs are also compacted while the volume is short. A replica cannot see that from its own entries.
 
@@ -54,7 +54,7 @@ func (t *Tenant) logShare(isVolumeShort bool) proto.LogShare {
 	limit, groups := int64(h.settings.LogBytes), int64(max(1, h.Groups()))
 	free := max(0, limit-all)
 	share := proto.LogShare{Bytes: t.LogBytes(), Step: max(1, free/4/groups), IsFull: own > max(free, h.shortLogBytes())}
-	share.Unused, share.Window = limit/16*13-all, h.shortLogBytes()
+	share.Unused, share.Window, share.All = limit/16*13-all, h.shortLogBytes(), all
 	share.IsOverdrawn = share.IsFull && own > 3*free
 	own, all = share.Bytes, all+share.Bytes-own
 	share.IsLong = share.IsFull || own+all > limit/4*3 && own > min(all/groups-1, free/8) && own > limit/32/groups

@@ -31,6 +31,6 @@ type LogShare struct {
 	Compacted   Index // what the log on the disk had dropped by then; set only if it is long
 
 	// A witness cannot compact at will. It is full once it keeps as much as all witnesses may still add together, which is
-	// Unused. What remains after that is divided evenly, into Windows.
-	Unused, Window int64
+	// Unused. What remains after that is divided evenly, into Windows. All is what the logs keep together.
+	Unused, Window, All int64
 }

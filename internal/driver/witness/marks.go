@@ -17,8 +17,11 @@ type Marks struct {
 	last      proto.Index // of the log
 }
 
-// markBytes is by how much the floor rises from one mark to the next, or by a window if that is less.
+// markBytes is by how much the floor rises from one mark to the next, at most.
 const markBytes = 1 << 20
+
+// marksPerWindow exceeds growth, or the window would outrun the marks, and an idle witness would keep markBytes.
+const marksPerWindow = growth + 1
 
 // Follow counts what the leader has appended.
 func (m *Marks) Follow(log *raftlog.View) {
@@ -33,7 +36,7 @@ func (m *Marks) IsDue(floor proto.Index, isAwaited bool) bool {
 		return false
 	}
 	isFull := m.Room.Window > 0 && m.Room.Left == 0
-	return m.floor == 0 || isFull || isAwaited || m.ledger.After(m.floor)-m.ledger.After(floor) >= m.window(markBytes)
+	return m.floor == 0 || isFull || isAwaited || m.ledger.After(m.floor)-m.ledger.After(floor) >= m.window(marksPerWindow*markBytes)/marksPerWindow
 }
 
 // window returns that of the witness, or a limit if that is less.

@@ -22,12 +22,20 @@ type Disk struct {
 	Share    proto.LogShare
 }
 
+// growth is how many times what it keeps the window of a witness on a host may be.
+const growth = 2
+
 // RoomOf returns the room of a witness that keeps so many bytes. It is full at its limit, or at half of its room, so that the
 // other half holds the window.
+//
+// All witnesses of a host are told of the same room, so their windows must fit into it together. They divide half of it by what they
+// keep. An idle one has only its even part of the rest, because all may wake at once.
 func RoomOf(last proto.Index, kept int64, d Disk) Room {
 	unused, window := min(d.Unused, Unknown), d.Commands
 	if d.Share.Step > 0 {
-		unused, window = min(unused, d.Share.Unused), min(window, d.Share.Window)
+		unused = min(unused, d.Share.Unused)
+		byUse := float64(kept) * min(growth, float64(unused)/2/float64(max(1, kept, d.Share.All)))
+		window = min(window, max(d.Share.Window, int64(byUse)))
 	}
 	return Room{Last: last, Left: max(0, min(d.Limit-kept, (unused-kept)/2)), Window: max(1, window)}
 }

@@ -154,3 +154,16 @@ func TestBackupOfAHostSkipsItsWitnesses(t *testing.T) {
 		require.Equal(t, testhosts.FirstDataGroup, backups[0].Group)
 	})
 }
+
+// An even part of the room would be 32 KiB for each heartbeat.
+func TestBusyGroupGetsTheRoomThatIdleWitnessesLeave(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 3, witnessesOnC(func(c *raft.HostConfig) { c.LogBytes = 8 << 20 }), func(t *testing.T, f *fleet) {
+		group := f.foundWitnessed(16)[0]
+		f.stop("b")
+		f.propose(group, "first")
+		began := time.Now()
+		f.write(group, 256, make([]byte, 4<<10))
+		require.Less(t, time.Since(began), 8*heartbeat)
+	})
+}
