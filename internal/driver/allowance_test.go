@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/driver/part"
+	"github.com/raft/raft/internal/driver/space"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -48,4 +49,19 @@ func TestFollowerWithNothingToCompactPassesTheCeilingByOneCommittedEntry(t *test
 	response := r.askAppend("a", "b", proto.AppendEntries{Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: entries, LeaderCommit: 4})
 	require.True(t, response.Success && response.DiskFull)
 	require.EqualValues(t, 2, response.Match)
+}
+
+// The compaction has ended, and no measurement has shown that yet.
+func TestFollowerThatHasExceededItsShareNamesLogBytes(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.trailingEntries = 0
+	r.startAt("b", nodeState{log: "1 1", term: 2, commit: 2})
+	r.drain()
+	disk := volumeWith(512 << 10)
+	disk.Share = proto.LogShare{Step: 1 << 10, IsOverdrawn: true}
+	r.do("b", space.Measured(disk))
+	r.takeSnapshot("b")
+	r.drain()
+	require.EqualValues(t, 2, r.core("b").Log().Compacted().Index)
+	require.Contains(t, r.reason("b"), "LogBytes")
 }

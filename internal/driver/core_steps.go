@@ -35,7 +35,7 @@ func (d *Driver) submit(event core.Event) bool {
 func (d *Driver) append(bytes int, proposal core.Event) {
 	d.pace.BeforeAppend(&d.turn, bytes+raftlog.RunBytes, d.cacheBytes())
 	d.step(proposal)
-	d.room.Spend(int64(bytes + raftlog.RunOverhead))
+	d.room.Spend(&d.turn, int64(bytes+raftlog.RunOverhead))
 	d.pace.NoteAppended(&d.turn)
 }
 

@@ -177,6 +177,9 @@ func (d *Driver) handle(event core.Event) {
 		d.feed.Retain(t, e)
 
 	case *restoring.Call:
+		if e.Source != nil { // its staged backup is on the volume
+			d.room.FilesChanged()
+		}
 		d.restore.Start(t, e)
 	case restoring.Cancelled:
 		d.restore.Fail(t, e.Call, e.Cause)

@@ -106,7 +106,7 @@ func (d *Driver) stateFacts() state.Facts {
 func (d *Driver) spaceFacts() space.Facts {
 	t := &d.turn
 	f := space.Facts{
-		Turn: t, Stored: d.state.Stored(t), Pieces: d.piecesBytes(), RestoreGoesOn: d.restore.GoesOn(t),
+		Turn: t, Stored: d.state.Stored(t), Pieces: d.piecesBytes(), Staged: d.restore.StagedBytes(), RestoreGoesOn: d.restore.GoesOn(t),
 		Limit: d.witness.Limit(t, int64(d.settings.MaxUnappliedBytes), d.room.Waiting()),
 	}
 	if d.room.IsFull() {

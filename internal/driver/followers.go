@@ -59,6 +59,7 @@ func (d *Driver) noteAck(p *part.Follower, lacksSpace bool) {
 	p.PausedUntil = 0
 	if lacksSpace {
 		noteFullness(&d.turn, p, true)
+		d.room.NoteFollowerReport(&d.turn, p, 1)
 		p.RestoreRoom, p.PausedUntil = min(p.RestoreRoom, 1), d.turn.Now+d.turn.HeartbeatInterval()
 		d.step(core.EntriesDeclined{By: p.ID()})
 	}

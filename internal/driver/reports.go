@@ -69,6 +69,7 @@ func (d *Driver) readFollowerReport(p *part.Follower, beat *proto.Heartbeat, ans
 	if answer.Round >= answered {
 		d.comparison.NoteReport(t, p, handicap, answered == 0)
 		noteFullness(t, p, answer.DiskFull)
+		d.room.NoteFollowerReport(t, p, answer.Room)
 		p.Handicap, p.MayHaveRestarted, p.CannotCall, p.RestoreRoom, p.Reach = handicap, false, answer.CannotCall, answer.RestoreRoom, durationOf(answer.Reach)
 		p.SaveWait, p.ApplyWait = fitness.Past{Took: durationOf(answer.SaveWait), At: t.Now}, fitness.Past{Took: durationOf(answer.ApplyWait), At: t.Now}
 		if m := &p.Machine; answer.Round > m.Round {

@@ -140,3 +140,19 @@ func TestBackupWaitsForNoMeasurement(t *testing.T) {
 	require.NotNil(t, r.node("b").task)
 	require.NotNil(t, r.node("b").task.Capture)
 }
+
+// Each of the large commands would fit alone, and no report comes between them.
+func TestLeaderAppendsNoMoreThanAMajorityHasStated(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.measure(78<<10, "b", "c")
+	r.pass(2 * heartbeatInterval)
+	large := strings.Repeat("x", 8<<10)
+	first := r.propose("a", large)[0]
+	r.drain()
+	require.True(t, first.ended && first.err == nil, "%v", first.err)
+	require.ErrorIs(t, r.propose("a", large)[0].err, proto.ErrDiskFull)
+	small := r.propose("a", "x")[0]
+	r.drain()
+	require.True(t, small.ended && small.err == nil, "%v", small.err)
+}

@@ -270,7 +270,8 @@ type HeartbeatResponse struct {
 
 	// DiskFull says that the responder has no disk space for commands.
 	DiskFull bool
-	// Room is for how many bytes of commands it has disk space, at least 1. It is 0 if the responder knows no limit.
+	// Room is for how many bytes of commands it has disk space, or can free some, at least 1. With DiskFull they must be
+	// small ones. It is 0 if the responder knows no limit.
 	Room uint64
 	// Version is a digest of its ApplicationVersion, or 0 if that is empty.
 	Version uint64

@@ -249,6 +249,14 @@ func (r *Restore) HasCaller(t *part.Turn) bool {
 	return r.call != nil || r.staging > 0 || t.Now < r.stagedUntil
 }
 
+// StagedBytes returns the size of the copy of a backup, until the log has all its pieces.
+func (r *Restore) StagedBytes() int64 {
+	if r.call == nil || r.call.isWhole {
+		return 0
+	}
+	return r.call.Size
+}
+
 // HasBegun reports whether commands wait for the restore of a caller.
 func (r *Restore) HasBegun() bool { return r.call != nil && r.call.began.Index > 0 }
 

@@ -12,10 +12,11 @@ import (
 type Account struct {
 	budget
 	disk   proto.DiskSpace // the last measurement; zero if the size is unknown
-	plan   plan            // what followed from it
 	others int64           // see facts
 	fullAt time.Duration   // when the disk became full, or the node last found some space
 	lacked int64           // the size at which the last snapshot failed for lack of space; 0 if it did not
+
+	exceededShare bool // at the last measurement
 
 	measuring bool
 	dueAt     time.Duration // of the next measurement
@@ -45,12 +46,14 @@ func (a *Account) Measured(now time.Duration, disk proto.DiskSpace, u Usage) boo
 	if a.changes > 0 { // the measurement may lack a snapshot whose entries Growth does not count
 		f.most = a.commands
 	}
-	if a.ExceedsShare(u.Log) {
+	a.exceededShare = a.ExceedsShare(u.Log)
+	if a.exceededShare {
 		f.most = min(f.most, 0)
 	}
-	a.plan = divide(f)
-	a.isLimited, a.commands, a.physical, a.reserve = true, a.plan.commands, a.plan.physical, a.plan.reserve
-	a.pieces = a.plan.pieces
+	if u.CanShrink && a.lacked == 0 {
+		f.logBytes = a.LogBytes()
+	}
+	a.isLimited, a.plan = true, divide(f)
 
 	wasFull := a.isFull
 	a.isExhausted = a.commands < a.reserve/4
@@ -63,29 +66,6 @@ func (a *Account) Measured(now time.Duration, disk proto.DiskSpace, u Usage) boo
 	}
 	return true
 }
-
-// Host is what the other replicas of a host leave to this one.
-type Host struct {
-	Others   int64 // what they will still take of the volume
-	Logs     int64 // what all logs keep together
-	Ceiling  int64 // how far this replica's commands may raise that; 0: no limit
-	IsExempt bool  // from that ceiling, because it has nothing to compact
-}
-
-// SeeHost lowers the limits, and returns how many bytes of commands that were granted before may still come. Only a
-// measurement gives space on the volume back.
-func (a *Account) SeeHost(h Host) int64 {
-	left := int64(math.MaxInt64)
-	if taken := h.Others - a.others; taken > 0 && a.disk.Total > 0 {
-		a.shrink(taken / copies)
-		left = max(0, a.commands)
-	}
-	a.others, a.allLogs, a.ceiling, a.isExempt = h.Others, h.Logs, h.Ceiling, h.IsExempt
-	return min(left, a.BelowCeiling())
-}
-
-// Claim returns what the next snapshot will take of the volume for the entries so far.
-func (a *Account) Claim(grown uint64) int64 { return a.growth + int64(grown-a.grown) }
 
 // Unused returns how much of the volume no log has taken or been promised.
 func (a *Account) Unused() int64 {
@@ -136,15 +116,6 @@ func (a *Account) SpareBytes(snapshot uint64) uint64 {
 	return uint64(max(0, all-2*int64(snapshot))) / 4
 }
 
-// IsTight reports whether the next snapshot needs the space of what is only kept as a precaution.
-func (a *Account) IsTight() bool { return a.plan.isTight }
-
-// IsShort reports whether the log has used half of its space, so that a snapshot is due.
-func (a *Account) IsShort() bool { return a.plan.isShort }
-
-// FullSince returns when the disk became full, or FoundSpace was last called.
-func (a *Account) FullSince() time.Duration { return a.fullAt }
-
 // FoundSpace records that commands have fitted, or that files are about to be freed.
 func (a *Account) FoundSpace(now time.Duration) { a.fullAt = now }
 
@@ -171,12 +142,6 @@ func (a *Account) DropOlder(now time.Duration) bool {
 	isDue := a.plan.isTight && a.disk.Older > 0 && !a.IsChanging() && now >= a.dropAt
 	a.dropping = a.dropping || isDue
 	return isDue
-}
-
-// Dropped records the end of that.
-func (a *Account) Dropped() {
-	a.dropping = false
-	a.FilesChanged()
 }
 
 // KeepOlder records that a snapshot could not take the place of the older ones, and reports whether that is news. It is

@@ -64,7 +64,7 @@ func (r *Room) Dequeues() int {
 	case a.refuses && a.granted == 0:
 		return math.MaxInt
 	case a.refuses:
-		return int(a.next) // smaller ones may still fit
+		return int(max(a.next, a.granted)) // smaller ones may still fit
 	default:
 		return int(min(a.granted, math.MaxInt))
 	}
@@ -73,19 +73,26 @@ func (r *Room) Dequeues() int {
 // Refuses reports whether commands have waited too long.
 func (r *Room) Refuses() bool { return r.admission.refuses }
 
-// ForCommands returns how many bytes of commands this node may append as a leader.
+// ForCommands returns how many bytes of commands of any size this node may append as a leader.
 func (r *Room) ForCommands(f Facts) int64 { return min(r.onDisks(f.Turn), f.Limit.ForNext) }
 
 // onDisks is ForCommands without the witness.
 func (r *Room) onDisks(t *part.Turn) int64 {
-	if t.Leads() && !majorityHasSpace(t, true) {
-		return 0
-	}
-	return min(r.Commands(), r.BelowCeiling())
+	return min(r.Commands(), r.BelowCeiling(), r.onMajority(t, false))
 }
 
-// Grant lets the next step append that many.
-func (r *Room) Grant(f Facts) { r.admission.granted = r.ForCommands(f) }
+// smallBytes is how much of the log a step may take on a node that is full of state. Nothing else tells deletions from other commands.
+const smallBytes = 512
+
+// Grant lets the next step append what there is space for. It returns ForCommands.
+func (r *Room) Grant(f Facts) int64 {
+	usual := r.ForCommands(f)
+	r.admission.granted = usual
+	if usual < smallBytes {
+		r.admission.granted = max(usual, min(smallBytes, r.forSmall(), r.onMajority(f.Turn, true), f.Limit.ForNext))
+	}
+	return usual
+}
 
 // MayGrantMore reports whether a batch exceeds a grant that a witness has limited. That may have got room since, or fallen silent.
 func (r *Room) MayGrantMore(bytes int64) bool {
@@ -110,7 +117,9 @@ func (r *Room) Refusal(f Facts) error {
 		return fmt.Errorf("%w: leader %s reports that no majority of the voters has disk space", proto.ErrDiskFull, f.ID())
 	case f.Limit.ForAny < r.onDisks(f.Turn):
 		return fmt.Errorf("%w: leader %s reports that %s", proto.ErrDiskFull, f.ID(), f.DescribeFullWitness())
-	case r.ExceedsShare(logOf(f.Turn, f.Stored)) || r.disk.IsLimited || LacksInodes(r.disk):
+	case r.onMajority(f.Turn, false) < min(r.Commands(), r.BelowCeiling()):
+		return fmt.Errorf("%w: leader %s reports that no majority of the voters has disk space for this command", proto.ErrDiskFull, f.ID())
+	case r.lacksShare(f) || r.disk.IsLimited || LacksInodes(r.disk):
 		return fmt.Errorf("%w: leader %s is out of disk space: %s", proto.ErrDiskFull, f.ID(), r.Describe(f))
 	default:
 		return fmt.Errorf("%w: leader %s is out of disk space, with %d bytes free", proto.ErrDiskFull, f.ID(), r.disk.Free)
@@ -124,8 +133,8 @@ func (r *Room) Refusal(f Facts) error {
 func (r *Room) Advance(f Facts) {
 	a, timeout := &r.admission, f.ElectionTimeout()
 	wasBlocked, needed := a.isBlocked, max(1, a.next)
-	a.granted, a.hasWitness = r.ForCommands(f), f.Witness != ""
-	a.isBlocked, a.refuses, a.isStuck = f.Leads() && a.granted < needed, false, false
+	usual := r.Grant(f)
+	a.hasWitness, a.isBlocked, a.refuses, a.isStuck = f.Witness != "", f.Leads() && usual < needed, false, false
 	if !a.isBlocked {
 		a.wasStuck, a.pendingAt = a.wasStuck && r.isFull, 0
 		if f.Leads() {

@@ -12,11 +12,8 @@ import (
 // budget is how many bytes the log may still grow. The zero value sets no limit.
 type budget struct {
 	isLimited bool
-	commands  int64 // for commands that this node appends as a leader; negative once it is overdrawn
+	plan            // of the last measurement, less what was spent since
 	overdraft int64 // how much further a follower may go, because its leader learns late that it is full
-	pieces    int64 // for the pieces of a backup
-	physical  int64 // what the log can write, without its reserve
-	reserve   int64
 	spent     int64 // what the last measurement that was asked for may not include
 
 	allLogs, ceiling int64 // what the logs of a host keep together, and how far this one may raise that; 0: no limit
@@ -37,10 +34,14 @@ func logBytes(entries proto.Entries) int64 {
 
 // Stated returns HeartbeatResponse.Room.
 func (b *budget) Stated() uint64 {
-	if !b.isLimited {
+	switch {
+	case !b.isLimited:
 		return 0
+	case b.isFull:
+		return uint64(max(1, b.forSmall()))
+	default:
+		return uint64(max(1, b.commands+b.freeable))
 	}
-	return uint64(max(1, b.commands))
 }
 
 // StatedForRestore returns HeartbeatResponse.RestoreRoom.
@@ -73,8 +74,16 @@ func (b *budget) BelowCeiling() int64 {
 
 func (b *budget) isAtCeiling() bool { return b.BelowCeiling() < max(1, b.wanted) }
 
-// Spend records that the log has grown.
-func (b *budget) Spend(bytes int64) {
+// forSmall returns how many bytes of small commands the log takes.
+func (b *budget) forSmall() int64 {
+	if !b.isLimited {
+		return b.BelowCeiling()
+	}
+	return min(max(0, b.small), b.BelowCeiling())
+}
+
+// spend records that the log has grown.
+func (b *budget) spend(bytes int64) {
 	if b.isLimited {
 		b.shrink(bytes)
 		b.spent, b.allLogs, b.wanted = b.spent+bytes, b.allLogs+bytes, 0
@@ -84,7 +93,7 @@ func (b *budget) Spend(bytes int64) {
 // shrink lowers the limits.
 func (b *budget) shrink(bytes int64) {
 	b.overdraft -= min(b.overdraft, max(0, bytes-max(0, b.commands)))
-	b.commands, b.pieces, b.physical = b.commands-bytes, b.pieces-bytes, b.physical-bytes
+	b.commands, b.small, b.pieces, b.physical = b.commands-bytes, b.small-bytes, b.pieces-bytes, b.physical-bytes
 }
 
 // limitCatchUp ends a follower's exemption from the ceiling after one committed entry, because it can compact that.
@@ -102,9 +111,9 @@ func (b *budget) take(entries proto.Entries, leaderCommit proto.Index) proto.Ent
 	if !b.isLimited || len(proto.RunsOf(entries)) == 0 {
 		return entries
 	}
-	limit := min(b.physical, max(0, b.commands)+b.overdraft, b.BelowCeiling())
+	limit := min(b.physical, max(max(0, b.commands)+b.overdraft, b.small), b.BelowCeiling())
 	if bytes := logBytes(entries); bytes <= limit {
-		b.Spend(bytes)
+		b.spend(bytes)
 		return entries
 	}
 	var bytes int64
@@ -116,13 +125,13 @@ func (b *budget) take(entries proto.Entries, leaderCommit proto.Index) proto.Ent
 			most = max(limit, min(b.pieces, b.BelowCeiling()))
 		}
 		if bytes+size > most {
-			b.Spend(bytes)
+			b.spend(bytes)
 			b.wanted, b.wantsPiece = size, e.Kind == proto.EntryRestorePiece
 			return proto.EntriesUpTo(entries, e.Index-1)
 		}
 		bytes += size
 	}
-	b.Spend(bytes)
+	b.spend(bytes)
 	return entries
 }
 

@@ -16,6 +16,7 @@ type Usage struct {
 	Incoming       uint64      // the size of the snapshot that a leader is sending
 	IsReceiving    bool
 	Pieces         int64 // bytes of the entries of a restore that is under way
+	Staged         int64 // the size of its backup, on the leader
 	Checkpoint     int64 // the size of the last one, beside which the next is written
 	CompactsBySync bool  // the log is compacted without snapshots
 }
@@ -34,6 +35,7 @@ type facts struct {
 	others       int64 // what the other replicas of a host will still take
 	spent        int64 // what the measurement may not include
 	wanted       int64 // the size of what did not fit
+	logBytes     int64 // that a compaction could remove
 	nextSnapshot int64
 	most         int64 // a bound on the commands from elsewhere
 	keepsOlder   bool  // the older snapshots cannot go
@@ -42,6 +44,8 @@ type facts struct {
 // plan is how many bytes the log may take, and what to do about more.
 type plan struct {
 	commands int64 // negative once it is overdrawn
+	small    int64 // for small commands, which may be those that shrink the state
+	freeable int64 // how much further commands can go after a compaction
 	pieces   int64 // for the pieces of a backup
 	physical int64 // what the log can write, without its reserve
 	reserve  int64
@@ -74,23 +78,31 @@ func divide(f facts) (p plan) {
 	if !f.keepsOlder {
 		unused += disk.Older
 	}
-	// The next snapshot of a restore is that of its pieces, and no command overdraws the log meanwhile. So they get the space
-	// that is kept for both, and a node that is full of state can take a smaller one.
-	forPieces := (unused + disk.Segment + min(disk.Spare, disk.Segment) - 2*f.Pieces) / copies
-	if f.CompactsBySync && !f.IsReceiving {
-		need = f.Applied + f.Checkpoint
-		unused += min(disk.Outsized, disk.Margin+2*disk.Segment) // only a sync of a further command frees it for the log's next files
+	// A node that is full of state must be able to shrink it. So small commands and pieces get the space of the overdraft too.
+	utmost := unused + disk.Segment + min(disk.Spare, disk.Segment)
+	forLog, forSmall, forPieces := (unused-need)/copies, (utmost-need)/copies, (utmost-2*f.Pieces)/copies
+	if !f.CompactsBySync {
+		// The staged backup is gone before the snapshot of the pieces begins, and the present one before their third copy. If the
+		// restore fails, the next snapshot is one of the present state.
+		room := utmost + f.Staged
+		forPieces = max(forPieces, min((room+disk.Newest-2*f.Pieces)/copies, (room-f.Pieces)/2, room+f.Pieces-f.nextSnapshot))
 	}
-	forLog := (unused - need) / copies
+	if f.CompactsBySync && !f.IsReceiving {
+		unused += min(disk.Outsized, disk.Margin+2*disk.Segment) // only a sync of a further command frees it for the log's next files
+		forLog = (unused - f.Applied - f.Checkpoint) / copies
+		forSmall = forLog // a database may grow by a deletion, and would take the space of the pieces
+	}
 	if f.Pieces > 0 { // a follower takes whatever fits as commands
-		forLog = min(forLog, forPieces)
+		forLog, forSmall = min(forLog, forPieces), min(forSmall, forPieces)
 	}
 	if LacksInodes(disk) {
-		forLog, forPieces, p.isTight = min(forLog, 0), min(forPieces, 0), true
+		forLog, forSmall, forPieces, p.isTight = min(forLog, 0), min(forSmall, 0), min(forPieces, 0), true
 	}
 	p.physical, p.reserve = writableBytes(disk)-f.spent, disk.Reserve
 	p.commands = min(forLog-f.spent, p.physical, f.most)
-	p.pieces = min(forPieces-f.spent, p.physical)
+	p.small = min(forSmall-f.spent, p.physical, f.most)
+	p.pieces = min(forPieces-f.spent, p.physical+min(f.Staged, max(0, p.physical))) // the staged backup goes with the last piece
+	p.freeable = min(forLog-f.spent+max(0, f.logBytes-disk.Segment)/copies, p.physical) - p.commands
 	p.isShort = p.commands < max(f.wanted, disk.Reserve/4) || forLog < f.Applied
 	p.step = max(min(disk.Secured-disk.Reserve, p.commands), disk.Reserve) / 4
 	if disk.Share.Step > 0 {

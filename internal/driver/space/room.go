@@ -17,6 +17,7 @@ import (
 type Room struct {
 	Account
 	admission admission
+	followers part.Each[statement]
 	refused   refusedWrite
 	pin       pin
 
@@ -29,6 +30,7 @@ type Facts struct {
 	*part.Turn
 	Stored part.Stored
 	Pieces int64 // bytes of the entries of a restore that is under way
+	Staged int64 // the size of its backup, on the leader
 	Limit  part.WitnessLimit
 
 	// These count only while the disk is full.
@@ -71,7 +73,7 @@ func New() Room { return Room{admission: admission{granted: math.MaxInt64}} }
 func usage(f Facts) Usage {
 	u := Usage{
 		Log: logOf(f.Turn, f.Stored), Applied: f.Stored.SinceSnapshot, Grown: f.Log().Grown(), Snapshot: f.Snapshot().Index,
-		Pieces: f.Pieces, Checkpoint: f.Stored.CheckpointBytes, CompactsBySync: f.Settings().DurableMachine,
+		Pieces: f.Pieces, Staged: f.Staged, Checkpoint: f.Stored.CheckpointBytes, CompactsBySync: f.Settings().DurableMachine,
 	}
 	if !f.IsWitness() {
 		u.Growth = u.Applied + f.Log().BytesAfter(f.Applied)
@@ -98,13 +100,18 @@ func (r *Room) Pressure(t *part.Turn, s part.Stored) part.Pressure {
 	}
 }
 
-// Allow limits the steps that follow to what the host leaves.
+// Allow limits the steps that follow to what the host leaves. Only a measurement gives space on the volume back.
 func (r *Room) Allow(a part.Allowance, s part.Stored) {
-	host := Host{Others: a.OthersSpace, Logs: a.LogBytes, Ceiling: a.LogCeiling, IsExempt: !s.CouldCompact}
-	if s.MustGrow {
-		host.Ceiling = 0
+	granted := &r.admission.granted
+	if taken := a.OthersSpace - r.others; taken > 0 && r.disk.Total > 0 {
+		r.shrink(taken / copies)
+		*granted = min(*granted, max(0, r.commands, min(r.small, smallBytes)))
 	}
-	r.admission.granted = min(r.admission.granted, r.SeeHost(host))
+	r.others, r.allLogs, r.ceiling, r.isExempt = a.OthersSpace, a.LogBytes, a.LogCeiling, !s.CouldCompact
+	if s.MustGrow {
+		r.ceiling = 0
+	}
+	*granted = min(*granted, r.BelowCeiling())
 }
 
 // AddDemand adds what the entries will take of a host's volume.
@@ -112,7 +119,7 @@ func (r *Room) AddDemand(t *part.Turn, d *part.Demand) {
 	unwritten := t.Log().BytesAfter(t.Log().Durable())
 	d.LacksSpace, d.Space, d.Pinned = r.Lacks() || r.WriteWaits(), unwritten, r.pin.bytes
 	if !t.IsWitness() {
-		d.Space += r.Claim(t.Log().Grown())
+		d.Space += r.growth + int64(t.Log().Grown()-r.grown) // for the next snapshot
 	}
 	if d.Pinned != pinsAll {
 		d.Unwritten = unwritten
@@ -157,7 +164,8 @@ func (r *Room) Relieve(f Facts) (relief Relief) {
 
 // NoteDropped ends the removal of the older snapshots.
 func (r *Room) NoteDropped(t *part.Turn, e OlderDropped) {
-	r.Dropped()
+	r.dropping = false
+	r.FilesChanged()
 	if e.Err == nil {
 		t.Info("drop older snapshot", "", "disk space is low, and the snapshot of entry %d is intact", e.Than.Index)
 	} else if r.KeepOlder(e.Than.Index, t.Now+4*t.ElectionTimeout()) {
@@ -165,10 +173,15 @@ func (r *Room) NoteDropped(t *part.Turn, e OlderDropped) {
 	}
 }
 
+// lacksShare reports whether the host's LogBytes limits the log. After a compaction it does until the next measurement.
+func (r *Room) lacksShare(f Facts) bool {
+	return r.exceededShare || r.isAtCeiling() || r.ExceedsShare(logOf(f.Turn, f.Stored))
+}
+
 // Describe says in words how much space there is.
 func (r *Room) Describe(f Facts) string {
 	disk := r.disk
-	if r.ExceedsShare(logOf(f.Turn, f.Stored)) {
+	if r.lacksShare(f) {
 		return "the group's log exceeds its share of the host's LogBytes, and is not compacted yet"
 	}
 	if LacksInodes(disk) {

@@ -252,3 +252,45 @@ func TestOlderSnapshotIsDroppedAfterAFailedCheck(t *testing.T) {
 		c.Eventually(convergeTime, "one snapshot", func() bool { return c.snapshotFiles("a") == 1 })
 	})
 }
+
+func TestCommandThatANeededFollowerCannotStoreStopsNoOthers(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startOnVolumes(t, 3, fixture.Options{})
+		c.volumes["a"].SetCapacity(64 * volumeBytes)
+		c.cutPower("c")
+		time.Sleep(10 * electionTimeout)
+		term := c.Status("a").Term
+		err := c.submit("a", strings.Repeat("x", volumeBytes/2))
+		require.ErrorIs(t, err, raft.ErrDiskFull)
+		require.ErrorContains(t, err, "no majority")
+		c.putMany("a", 20, 50)
+		require.Equal(t, term, c.Status("a").Term)
+		c.requireWritten("a", "b")
+	})
+}
+
+func TestClusterFullOfStateTakesDeletions(t *testing.T) {
+	t.Parallel()
+	for _, restarts := range []bool{false, true} {
+		t.Run(fmt.Sprint("restart ", restarts), func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				c := startOnVolumes(t, 3, fixture.Options{})
+				c.fillWithState(inMemory)
+				if restarts {
+					c.cutPower(c.IDs...)
+					c.Start(c.IDs...)
+					time.Sleep(10 * electionTimeout)
+				}
+				for key := range len(c.written) / 2 {
+					require.NoError(t, c.submit(c.AnyLeader(), fmt.Sprint(key)), "deletion %d", key)
+					delete(c.written, fmt.Sprint(key))
+					time.Sleep(heartbeat)
+				}
+				c.awaitRoom()
+				c.requireServing(c.IDs...)
+			})
+		})
+	}
+}

@@ -234,3 +234,22 @@ func TestClusterFullOfStateRestoresASmallBackup(t *testing.T) {
 		}
 	}
 }
+
+func TestClusterWithFiveTimesTheRoomOfItsStateRestoresItsBackup(t *testing.T) {
+	t.Parallel()
+	percent := 20
+	if fixture.IsHosted() { // its log keeps a ninth of so small a volume free, and as much beside a staged backup
+		percent = 15
+	}
+	for _, rounds := range []int{1, 2, 5} {
+		t.Run(fmt.Sprint(rounds, " writes of each key"), func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				c := startOnVolumes(t, 3, fixture.Options{})
+				c.putMany("a", keysFor(percent), rounds*keysFor(percent))
+				require.True(t, c.restoreRows(percent))
+				c.requireServing(c.IDs...)
+			})
+		})
+	}
+}
