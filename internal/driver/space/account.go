@@ -8,8 +8,8 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// Account is what a node knows about its disk. The zero value sets no limit.
-type Account struct {
+// account is what a node knows about its disk. The zero value sets no limit.
+type account struct {
 	budget
 	disk   proto.DiskSpace // the last measurement; zero if the size is unknown
 	others int64           // see facts
@@ -21,37 +21,37 @@ type Account struct {
 	measuring bool
 	dueAt     time.Duration // of the next measurement
 	unwritten int64         // of entries that were not durable when the last one began
-	growth    int64         // Usage.Growth when the last one ended
-	grown     uint64        // Usage.Grown at that time
+	growth    int64         // usage.Growth when the last one ended
+	grown     uint64        // usage.Grown at that time
 	changes   int           // how many more measurements must end until one reflects the last change of the snapshots
-	probed    int64         // what BytesToProbe has last asked for, during this restore
+	probed    int64         // what bytesToProbe has last asked for, during this restore
 
 	dropping bool          // the older snapshot is being removed
 	keptFor  proto.Index   // the snapshot that could not be verified, so that older ones stay
 	dropAt   time.Duration // when to try that again
 }
 
-// Measured sets the limits of the log. It reports false if the measurement says nothing. The last limits then stay,
+// setLimits follows a measurement. It reports false if the measurement says nothing. The last limits then stay,
 // because the system may fail to answer for a moment.
-func (a *Account) Measured(now time.Duration, disk proto.DiskSpace, u Usage) bool {
+func (a *account) setLimits(now time.Duration, disk proto.DiskSpace, u usage) bool {
 	a.measuring, a.changes = false, max(0, a.changes-1)
 	if disk.Total == 0 && disk.Share.Step == 0 {
 		return false
 	}
 	a.disk, a.growth, a.grown = disk, u.Growth, u.Grown
 	f := facts{
-		Usage: u, disk: disk, others: a.others, spent: a.spent, wanted: a.wanted,
-		nextSnapshot: a.NextSnapshot(u), most: math.MaxInt64, keepsOlder: a.keptFor == u.Snapshot,
+		usage: u, disk: disk, others: a.others, spent: a.spent, wanted: a.wanted,
+		nextSnapshot: a.nextSnapshot(u), most: math.MaxInt64, keepsOlder: a.keptFor == u.Snapshot,
 	}
 	if a.changes > 0 { // the measurement may lack a snapshot whose entries Growth does not count
 		f.most = a.commands
 	}
-	a.exceededShare = a.ExceedsShare(u.Log)
+	a.exceededShare = a.exceedsShare(u.logState)
 	if a.exceededShare {
 		f.most = min(f.most, 0)
 	}
 	if u.CanShrink && a.lacked == 0 {
-		f.logBytes = a.LogBytes()
+		f.logBytes = a.logBytes()
 	}
 	a.isLimited, a.plan = true, divide(f)
 
@@ -68,15 +68,15 @@ func (a *Account) Measured(now time.Duration, disk proto.DiskSpace, u Usage) boo
 }
 
 // Unused returns how much of the volume no log has taken or been promised.
-func (a *Account) Unused() int64 {
+func (a *account) Unused() int64 {
 	if a.disk.Total == 0 {
 		return math.MaxInt64
 	}
 	return a.disk.Free + a.disk.Recycled - a.disk.Margin - 2*a.disk.Segment - a.others - a.spent
 }
 
-// LogBytes returns how much of the disk the entries of the log take, or a little more.
-func (a *Account) LogBytes() int64 {
+// logBytes returns how much of the disk the entries of the log take, or a little more.
+func (a *account) logBytes() int64 {
 	if a.disk.Share.Step > 0 {
 		return a.disk.Share.Bytes
 	}
@@ -84,30 +84,30 @@ func (a *Account) LogBytes() int64 {
 }
 
 // Disk returns the last measurement.
-func (a *Account) Disk() proto.DiskSpace { return a.disk }
+func (a *account) Disk() proto.DiskSpace { return a.disk }
 
-// Share returns what that says about this replica's part of a shared log. A compaction outdates it.
-func (a *Account) Share(compacted proto.Index) proto.LogShare {
+// share returns what that says about this replica's part of a shared log. A compaction outdates it.
+func (a *account) share(compacted proto.Index) proto.LogShare {
 	if a.disk.Share.Compacted != compacted {
 		return proto.LogShare{}
 	}
 	return a.disk.Share
 }
 
-// ExceedsShare reports whether the replica must take no further commands until it has compacted its log. One that
+// exceedsShare reports whether the replica must take no further commands until it has compacted its log. One that
 // is writing a snapshot goes further, because a large state takes long. An overdrawn log stays so until a measurement
 // shows otherwise, because a compaction may free little.
-func (a *Account) ExceedsShare(l Log) bool {
-	return l.CanShrink && (a.disk.Share.IsOverdrawn || a.Share(l.Compacted).IsFull && !l.IsSnapshotting || a.isAtCeiling())
+func (a *account) exceedsShare(l logState) bool {
+	return l.CanShrink && (a.disk.Share.IsOverdrawn || a.share(l.Compacted).IsFull && !l.IsSnapshotting || a.isAtCeiling())
 }
 
-// NextSnapshot estimates the size of the next snapshot.
-func (a *Account) NextSnapshot(u Usage) int64 {
+// nextSnapshot estimates the size of the next snapshot.
+func (a *account) nextSnapshot(u usage) int64 {
 	return max(a.disk.Newest+u.Growth, a.lacked, int64(min(u.Incoming, uint64(a.disk.Total))))
 }
 
-// SpareBytes bounds the entries that stay in the log as a precaution, for followers that lag.
-func (a *Account) SpareBytes(snapshot uint64) uint64 {
+// spareBytes bounds the entries that stay in the log as a precaution, for followers that lag.
+func (a *account) spareBytes(snapshot uint64) uint64 {
 	disk := &a.disk
 	if disk.Total == 0 {
 		return math.MaxUint64
@@ -117,19 +117,19 @@ func (a *Account) SpareBytes(snapshot uint64) uint64 {
 }
 
 // FoundSpace records that commands have fitted, or that files are about to be freed.
-func (a *Account) FoundSpace(now time.Duration) { a.fullAt = now }
+func (a *account) FoundSpace(now time.Duration) { a.fullAt = now }
 
 // SnapshotEnded records the size at which a snapshot has found no space, or 0.
-func (a *Account) SnapshotEnded(lacked int64) {
+func (a *account) SnapshotEnded(lacked int64) {
 	a.lacked = lacked
 	a.FilesChanged()
 }
 
-// SnapshotLacksSpace reports whether the last one has found no space, and there is none since.
-func (a *Account) SnapshotLacksSpace() bool { return a.lacked > 0 }
+// snapshotLacksSpace reports whether the last one has found no space, and there is none since.
+func (a *account) snapshotLacksSpace() bool { return a.lacked > 0 }
 
-// RetrySnapshot reports once that a snapshot which has lacked space would fit now.
-func (a *Account) RetrySnapshot() bool {
+// retrySnapshot reports once that a snapshot which has lacked space would fit now.
+func (a *account) retrySnapshot() bool {
 	fits := a.lacked > 0 && a.changes == 0 && a.disk.Free-a.disk.Margin >= a.lacked
 	if fits {
 		a.lacked = 0
@@ -137,56 +137,56 @@ func (a *Account) RetrySnapshot() bool {
 	return fits
 }
 
-// DropOlder reports whether the older snapshots are to be removed. Dropped must follow.
-func (a *Account) DropOlder(now time.Duration) bool {
-	isDue := a.plan.isTight && a.disk.Older > 0 && !a.IsChanging() && now >= a.dropAt
+// dropOlder reports whether the older snapshots are to be removed. NoteDropped must follow.
+func (a *account) dropOlder(now time.Duration) bool {
+	isDue := a.plan.isTight && a.disk.Older > 0 && !a.isChanging() && now >= a.dropAt
 	a.dropping = a.dropping || isDue
 	return isDue
 }
 
-// KeepOlder records that a snapshot could not take the place of the older ones, and reports whether that is news. It is
+// keepOlder records that a snapshot could not take the place of the older ones, and reports whether that is news. It is
 // tried again, because the next snapshot may fit in no other way.
-func (a *Account) KeepOlder(than proto.Index, retryAt time.Duration) bool {
+func (a *account) keepOlder(than proto.Index, retryAt time.Duration) bool {
 	isNews := a.keptFor != than
 	a.keptFor, a.dropAt = than, retryAt
 	return isNews
 }
 
 // FilesChanged asks for a measurement that begins after this moment.
-func (a *Account) FilesChanged() {
+func (a *account) FilesChanged() {
 	if a.isLimited {
 		a.changes = 1 + int(proto.BoolToUint(a.measuring))
 	}
 }
 
-// IsChanging reports whether space is about to be freed or measured.
-func (a *Account) IsChanging() bool { return a.dropping || a.changes > 0 }
+// isChanging reports whether space is about to be freed or measured.
+func (a *account) isChanging() bool { return a.dropping || a.changes > 0 }
 
-// Pace is what decides how often the disk is measured.
-type Pace struct {
+// pace is what decides how often the disk is measured.
+type pace struct {
 	Usual, Eager time.Duration // between two measurements; the second applies while space is lacking
 	IsWatched    bool          // something else notices when the volume fills
 	WriteWaits   bool          // a write has found no space
 }
 
-// IsMeasurementDue reports whether the disk is to be measured: after the usual time, after the log has used a part of its
-// space, and often while it lacks space. BeginMeasurement must follow.
-func (a *Account) IsMeasurementDue(now time.Duration, p Pace) bool {
-	if a.measuring || !a.isLimited && !p.WriteWaits || p.IsWatched && a.changes == 0 && !a.Lacks() && !p.WriteWaits {
+// isMeasurementDue reports whether the disk is to be measured: after the usual time, after the log has used a part of its
+// space, and often while it lacks space. beginMeasurement must follow.
+func (a *account) isMeasurementDue(now time.Duration, p pace) bool {
+	if a.measuring || !a.isLimited && !p.WriteWaits || p.IsWatched && a.changes == 0 && !a.lacks() && !p.WriteWaits {
 		return false
 	}
 	a.dueAt = min(a.dueAt, now+a.interval(p))
 	return now >= a.dueAt || a.changes > 0 || a.spent-a.unwritten >= max(1, a.plan.step)
 }
 
-// BeginMeasurement records that one begins while that many bytes of the log are not durable. Measured must follow.
-func (a *Account) BeginMeasurement(now time.Duration, p Pace, unwritten int64) {
+// beginMeasurement records that one begins while that many bytes of the log are not durable. setLimits must follow.
+func (a *account) beginMeasurement(now time.Duration, p pace, unwritten int64) {
 	a.measuring, a.dueAt, a.unwritten, a.spent = true, now+a.interval(p), unwritten, unwritten
 }
 
-// BytesToProbe returns how much of the stated free space a measurement is to confirm, or 0. A node cannot refuse the snapshot
+// bytesToProbe returns how much of the stated free space a measurement is to confirm, or 0. A node cannot refuse the snapshot
 // of a decided restore, so it must find a quota while the pieces still arrive. It asks again when they have grown by a third.
-func (a *Account) BytesToProbe(pieces int64) int64 {
+func (a *account) bytesToProbe(pieces int64) int64 {
 	if pieces > 0 && copies*pieces <= a.probed {
 		return 0
 	}
@@ -194,9 +194,9 @@ func (a *Account) BytesToProbe(pieces int64) int64 {
 	return a.probed
 }
 
-func (a *Account) interval(p Pace) time.Duration {
+func (a *account) interval(p pace) time.Duration {
 	switch {
-	case a.Lacks() || p.WriteWaits:
+	case a.lacks() || p.WriteWaits:
 		return p.Eager
 	case a.disk.Share.Step > 0 && !a.plan.isTight && !a.disk.Share.IsLong: // thousands of replicas measure the same volume
 		return 8 * p.Usual
@@ -207,15 +207,15 @@ func (a *Account) interval(p Pace) time.Duration {
 
 // Start postpones the first measurement of a shared volume by the usual time. A host starts thousands of replicas, which
 // have just measured it.
-func (a *Account) Start() {
+func (a *account) Start() {
 	if a.disk.Share.Step > 0 {
 		a.dueAt = core.Never
 	}
 }
 
-// Deadline returns when a measurement is due that no heartbeat comes soon enough for, or 0.
-func (a *Account) Deadline(writeWaits bool) time.Duration {
-	if a.measuring || !a.Lacks() && !writeWaits {
+// deadline returns when a measurement is due that no heartbeat comes soon enough for, or 0.
+func (a *account) deadline(writeWaits bool) time.Duration {
+	if a.measuring || !a.lacks() && !writeWaits {
 		return 0
 	}
 	return a.dueAt

@@ -119,7 +119,7 @@ func (r *Room) Refusal(f Facts) error {
 		return fmt.Errorf("%w: leader %s reports that %s", proto.ErrDiskFull, f.ID(), f.DescribeFullWitness())
 	case r.onMajority(f.Turn, false) < min(r.Commands(), r.BelowCeiling()):
 		return fmt.Errorf("%w: leader %s reports that no majority of the voters has disk space for this command", proto.ErrDiskFull, f.ID())
-	case r.lacksShare(f) || r.disk.IsLimited || LacksInodes(r.disk):
+	case r.lacksShare(f) || r.disk.IsLimited || lacksInodes(r.disk):
 		return fmt.Errorf("%w: leader %s is out of disk space: %s", proto.ErrDiskFull, f.ID(), r.Describe(f))
 	default:
 		return fmt.Errorf("%w: leader %s is out of disk space, with %d bytes free", proto.ErrDiskFull, f.ID(), r.disk.Free)
@@ -138,7 +138,7 @@ func (r *Room) Advance(f Facts) {
 	if !a.isBlocked {
 		a.wasStuck, a.pendingAt = a.wasStuck && r.isFull, 0
 		if f.Leads() {
-			r.WantNothing() // the command that did not fit is gone
+			r.wantNothing() // the command that did not fit is gone
 		}
 		return
 	}
@@ -146,7 +146,7 @@ func (r *Room) Advance(f Facts) {
 	if progress := f.Commit() + f.Log().Compacted().Index; !wasBlocked || progress != a.progress || awaitsWitness {
 		a.blockedAt, a.progress = f.Now, progress
 	}
-	r.Want(a.next)
+	r.want(a.next)
 	wait := timeout / 2
 	if r.othersHaveSpace(f) && (r.isExhausted || f.MayHandOver) || r.isFreeing(f) || f.Limit.ForNext < needed && !f.Limit.KnowsRoom {
 		wait = 4 * timeout

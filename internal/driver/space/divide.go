@@ -6,9 +6,9 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// Usage is what a node has on its disk, and is about to write.
-type Usage struct {
-	Log
+// usage is what a node has on its disk, and is about to write.
+type usage struct {
+	logState
 	Applied        int64       // bytes of the entries that were applied after the last compaction
 	Growth         int64       // how much all entries after it may add to the state
 	Grown          uint64      // bytes of all entries ever appended
@@ -21,8 +21,8 @@ type Usage struct {
 	CompactsBySync bool  // the log is compacted without snapshots
 }
 
-// Log is what decides whether a log has used up its part of a shared one.
-type Log struct {
+// logState is what decides whether a log has used up its part of a shared one.
+type logState struct {
 	Compacted      proto.Index
 	IsSnapshotting bool
 	CanShrink      bool // otherwise it has no bound, because it might wait for ever
@@ -30,7 +30,7 @@ type Log struct {
 
 // facts are all that the division of a disk depends on.
 type facts struct {
-	Usage
+	usage
 	disk         proto.DiskSpace
 	others       int64 // what the other replicas of a host will still take
 	spent        int64 // what the measurement may not include
@@ -61,8 +61,8 @@ const copies = 3
 // keptInodes is how many inodes commands leave free: for a file of the log, a snapshot, and its directories on a host.
 const keptInodes = 5
 
-// LacksInodes reports whether the log must not count on further files.
-func LacksInodes(disk proto.DiskSpace) bool { return disk.Inodes > 0 && disk.FreeInodes <= keptInodes }
+// lacksInodes reports whether the log must not count on further files.
+func lacksInodes(disk proto.DiskSpace) bool { return disk.Inodes > 0 && disk.FreeInodes <= keptInodes }
 
 // divide turns a measurement into a plan.
 func divide(f facts) (p plan) {
@@ -95,7 +95,7 @@ func divide(f facts) (p plan) {
 	if f.Pieces > 0 { // a follower takes whatever fits as commands
 		forLog, forSmall = min(forLog, forPieces), min(forSmall, forPieces)
 	}
-	if LacksInodes(disk) {
+	if lacksInodes(disk) {
 		forLog, forSmall, forPieces, p.isTight = min(forLog, 0), min(forSmall, 0), min(forPieces, 0), true
 	}
 	p.physical, p.reserve = writableBytes(disk)-f.spent, disk.Reserve
@@ -119,7 +119,7 @@ func writableBytes(disk proto.DiskSpace) int64 {
 	if disk.Share.Step > 0 && disk.Total > 0 { // a shared log keeps space for cleaning, and more with each file
 		unsecured = min(unsecured, disk.Entries-disk.Segment)
 	}
-	if LacksInodes(disk) {
+	if lacksInodes(disk) {
 		unsecured = min(unsecured, 0)
 	}
 	return max(disk.Secured-disk.Reserve, unsecured)

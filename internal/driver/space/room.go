@@ -15,7 +15,7 @@ import (
 
 // Room is what a node knows about its disk, and has done about a lack of space.
 type Room struct {
-	Account
+	account
 	admission admission
 	followers part.Each[statement]
 	refused   refusedWrite
@@ -69,10 +69,10 @@ func (Changed) IsEvent()      {}
 // New returns a room without a limit.
 func New() Room { return Room{admission: admission{granted: math.MaxInt64}} }
 
-// usage assumes that a command adds no more to the state than its own size. A witness needs no space for a snapshot.
-func usage(f Facts) Usage {
-	u := Usage{
-		Log: logOf(f.Turn, f.Stored), Applied: f.Stored.SinceSnapshot, Grown: f.Log().Grown(), Snapshot: f.Snapshot().Index,
+// usageOf assumes that a command adds no more to the state than its own size. A witness needs no space for a snapshot.
+func usageOf(f Facts) usage {
+	u := usage{
+		logState: logOf(f.Turn, f.Stored), Applied: f.Stored.SinceSnapshot, Grown: f.Log().Grown(), Snapshot: f.Snapshot().Index,
 		Pieces: f.Pieces, Staged: f.Staged, Checkpoint: f.Stored.CheckpointBytes, CompactsBySync: f.Settings().DurableMachine,
 	}
 	if !f.IsWitness() {
@@ -84,19 +84,19 @@ func usage(f Facts) Usage {
 	return u
 }
 
-func logOf(t *part.Turn, s part.Stored) Log {
-	return Log{Compacted: t.Log().Compacted().Index, IsSnapshotting: s.IsWriting, CanShrink: s.CouldCompact && !s.MustGrow}
+func logOf(t *part.Turn, s part.Stored) logState {
+	return logState{Compacted: t.Log().Compacted().Index, IsSnapshotting: s.IsWriting, CanShrink: s.CouldCompact && !s.MustGrow}
 }
 
 // Pressure returns how short the node is of space.
 func (r *Room) Pressure(t *part.Turn, s part.Stored) part.Pressure {
-	share, hasWaited := r.Share(t.Log().Compacted().Index), r.isFull && t.Now >= r.fullAt+t.ElectionTimeout()/4
+	share, hasWaited := r.share(t.Log().Compacted().Index), r.isFull && t.Now >= r.fullAt+t.ElectionTimeout()/4
 	return part.Pressure{
-		IsChanging: r.IsChanging(), IsTight: r.plan.isTight, IsShort: r.plan.isShort, IsLong: share.IsLong, IsFull: r.isFull, HasWaited: hasWaited,
+		IsChanging: r.isChanging(), IsTight: r.plan.isTight, IsShort: r.plan.isShort, IsLong: share.IsLong, IsFull: r.isFull, HasWaited: hasWaited,
 		IsScarce:        r.plan.isTight || r.isFull || share.IsLong && share.Bytes > share.Unused,
 		EndsNecessities: hasWaited && (r.plan.isTight || r.disk.Share.Bytes > r.pin.bytes),
-		ExceedsShare:    r.ExceedsShare(logOf(t, s)), SnapshotLacked: r.SnapshotLacksSpace(),
-		Spare: r.SpareBytes(s.SnapshotBytes), Margin: r.disk.Margin, LogBytes: r.LogBytes(),
+		ExceedsShare:    r.exceedsShare(logOf(t, s)), SnapshotLacked: r.snapshotLacksSpace(),
+		Spare: r.spareBytes(s.SnapshotBytes), Margin: r.disk.Margin, LogBytes: r.logBytes(),
 	}
 }
 
@@ -117,7 +117,7 @@ func (r *Room) Allow(a part.Allowance, s part.Stored) {
 // AddDemand adds what the entries will take of a host's volume.
 func (r *Room) AddDemand(t *part.Turn, d *part.Demand) {
 	unwritten := t.Log().BytesAfter(t.Log().Durable())
-	d.LacksSpace, d.Space, d.Pinned = r.Lacks() || r.WriteWaits(), unwritten, r.pin.bytes
+	d.LacksSpace, d.Space, d.Pinned = r.lacks() || r.WriteWaits(), unwritten, r.pin.bytes
 	if !t.IsWitness() {
 		d.Space += r.growth + int64(t.Log().Grown()-r.grown) // for the next snapshot
 	}
@@ -129,7 +129,7 @@ func (r *Room) AddDemand(t *part.Turn, d *part.Demand) {
 // NoteMeasured sets the limits of the log, and reports whether the measurement says anything. Relieve follows then.
 func (r *Room) NoteMeasured(f Facts, disk proto.DiskSpace) bool {
 	r.pin.shrink(disk.Share)
-	return r.Measured(f.Now, disk, usage(f))
+	return r.setLimits(f.Now, disk, usageOf(f))
 }
 
 // Relief is what a measurement calls for.
@@ -149,14 +149,14 @@ func (r *Room) Relieve(f Facts) (relief Relief) {
 	case !r.isFull && r.isLogged:
 		r.isLogged = false
 		f.Info("disk has space", "", "%s", r.Describe(f))
-		relief.RetriesSnapshot = !r.SnapshotLacksSpace() // a state machine on the same volume may have failed too
+		relief.RetriesSnapshot = !r.snapshotLacksSpace() // a state machine on the same volume may have failed too
 	}
-	if r.RetrySnapshot() {
+	if r.retrySnapshot() {
 		relief.RetriesSnapshot, relief.WantsSnapshot = true, true
 	}
 	p := r.Pressure(f.Turn, f.Stored)
 	relief.TrimsLog = p.IsTight || p.IsLong || p.ExceedsShare
-	if inUse := f.Snapshot(); inUse.Index > 0 && r.DropOlder(f.Now) { // a durable machine may have files, and use none
+	if inUse := f.Snapshot(); inUse.Index > 0 && r.dropOlder(f.Now) { // a durable machine may have files, and use none
 		relief.DropOlderThan = inUse
 	}
 	return relief
@@ -168,14 +168,14 @@ func (r *Room) NoteDropped(t *part.Turn, e OlderDropped) {
 	r.FilesChanged()
 	if e.Err == nil {
 		t.Info("drop older snapshot", "", "disk space is low, and the snapshot of entry %d is intact", e.Than.Index)
-	} else if r.KeepOlder(e.Than.Index, t.Now+4*t.ElectionTimeout()) {
+	} else if r.keepOlder(e.Than.Index, t.Now+4*t.ElectionTimeout()) {
 		t.Warn("keep older snapshot", "", "the snapshot of entry %d cannot replace it: %s", e.Than.Index, proto.ErrorText(e.Err))
 	}
 }
 
 // lacksShare reports whether the host's LogBytes limits the log. After a compaction it does until the next measurement.
 func (r *Room) lacksShare(f Facts) bool {
-	return r.exceededShare || r.isAtCeiling() || r.ExceedsShare(logOf(f.Turn, f.Stored))
+	return r.exceededShare || r.isAtCeiling() || r.exceedsShare(logOf(f.Turn, f.Stored))
 }
 
 // Describe says in words how much space there is.
@@ -184,10 +184,10 @@ func (r *Room) Describe(f Facts) string {
 	if r.lacksShare(f) {
 		return "the group's log exceeds its share of the host's LogBytes, and is not compacted yet"
 	}
-	if LacksInodes(disk) {
+	if lacksInodes(disk) {
 		return fmt.Sprintf("%d of %d inodes are free", disk.FreeInodes, disk.Inodes)
 	}
-	text := fmt.Sprintf("%d of %d bytes are free, and the next snapshot may need %d", disk.Free, disk.Total, r.NextSnapshot(usage(f)))
+	text := fmt.Sprintf("%d of %d bytes are free, and the next snapshot may need %d", disk.Free, disk.Total, r.nextSnapshot(usageOf(f)))
 	if disk.IsLimited {
 		text += "; the system states more and refuses it, as under a quota of bytes or inodes"
 	}
@@ -196,7 +196,7 @@ func (r *Room) Describe(f Facts) string {
 
 // isFreeing reports whether work is under way that frees space.
 func (r *Room) isFreeing(f Facts) bool {
-	return r.isFull && !r.SnapshotLacksSpace() && (r.IsChanging() || f.IsFreeing)
+	return r.isFull && !r.snapshotLacksSpace() && (r.isChanging() || f.IsFreeing)
 }
 
 // IsLongFull reports whether the disk has been full for longer than a passing shortage lasts.
@@ -227,10 +227,10 @@ const fewLacking = 8
 // lack space at once, and their measurements must leave the processors to the snapshots that free some.
 func (r *Room) Measure(t *part.Turn, pieces int64, hasView bool, jobs *Jobs) {
 	eager := min(t.HeartbeatInterval()/4*time.Duration(max(fewLacking, t.Allowance.Lacking))/fewLacking, t.ElectionTimeout()/2)
-	pace := Pace{Usual: t.ElectionTimeout(), Eager: eager, IsWatched: t.IsAsleep, WriteWaits: r.WriteWaits()}
-	if log := t.Log(); r.IsMeasurementDue(t.Now, pace) {
-		r.BeginMeasurement(t.Now, pace, log.BytesAfter(log.Durable()))
-		jobs.Measure, jobs.ReleaseRecycled, jobs.Probe = true, r.plan.isTight, r.BytesToProbe(pieces)
+	p := pace{Usual: t.ElectionTimeout(), Eager: eager, IsWatched: t.IsAsleep, WriteWaits: r.WriteWaits()}
+	if log := t.Log(); r.isMeasurementDue(t.Now, p) {
+		r.beginMeasurement(t.Now, p, log.BytesAfter(log.Durable()))
+		jobs.Measure, jobs.ReleaseRecycled, jobs.Probe = true, r.plan.isTight, r.bytesToProbe(pieces)
 		jobs.ShrinkLog = r.isExhausted && log.Durable() == log.Last() && !hasView // nothing counts on the space
 	}
 }
@@ -254,7 +254,7 @@ func (r *Room) Explain(f Facts, s *proto.Status) {
 
 // AddNeed adds what waits for space.
 func (r *Room) AddNeed(n *part.Need) {
-	n.WakeAt(r.Deadline(r.WriteWaits()))
+	n.WakeAt(r.deadline(r.WriteWaits()))
 	n.IsUnsettled = n.IsUnsettled || r.isFull
 	n.NeedsFollowers = n.NeedsFollowers || r.admission.isBlocked
 }
