@@ -58,6 +58,7 @@ var (
 	unprovenState   = limit("state of another history", 0, 0.2, "the state may hold writes that its group lacks")
 	ownReplica      = limit("replica of an operator", 0, 1.5, "one that an operator has created or stopped outside its group waits on purpose")
 	shortage        = limit("no space", 9, 35, "what does not fit must be refused, or push out what was only kept for readers")
+	emptyLog        = limit("log with nothing to compact", 0, 2, "it gets shorter only after a commit, and a commit needs further entries")
 	fullWitness     = limit("full witness", 6, 8, "it must not forget what too few data members have")
 	backlog         = limit("backlog", 3, 0.2, "a command waits for those before it, and for a slow member of its majority")
 	slowVote        = limit("slow vote", 0.1, 0.1, "a vote must be durable before its candidate gives up")
@@ -71,9 +72,8 @@ var (
 
 // Faults of this library, each with the mechanism that is to mend it. The page lists some more, which no sweep needs an excuse for. Theirs
 // are the one procedure for members (a replica that knows no member),
-// the claims on the log (retained entries), the ledger of the volume (no early refusal) and the table of peers (a command on a slow link).
+// the claims on the log (retained entries), the ledger of the volume (writes at one instant, no early refusal) and the transport (a command on a slow link).
 var (
-	logOverrun     = fault("overrun of LogBytes", 0, 2, "the ledger of the volume could grant each batch before it is taken")
 	leftIntent     = fault("intent left behind", 0.1, 0.1, "the one procedure for members could end it")
 	missedSurvivor = fault("Create after a recovery", 0, 0.1, "the one procedure for members could let the replica wait to be added")
 )
@@ -137,12 +137,12 @@ func (n *node) excusesFullDisk(err error) bool {
 	return n.excuse(shortage, slices.ContainsFunc(n.nodes, (*node).wasShortOfSpace))
 }
 
-// excusesLongLog allows for two batches of each group, and for what [node.noteExcess] has recorded.
+// excusesLongLog allows for what [node.noteExcess] and [node.pinnedBytes] have recorded.
 func (m *hostMachine) excusesLongLog(excess int64) bool {
 	for _, n := range m.replicas {
-		excess -= 2*batchBytes + n.excessBytes
+		excess -= n.excessBytes
 	}
-	return m.excuse(logOverrun, excess <= 0)
+	return m.excuse(emptyLog, excess <= 0)
 }
 
 // Replicas that stop.

@@ -129,7 +129,7 @@ func (m *hostMachine) mount(image directoryImage) {
 		n := m.replicas[i]
 		n.hasKnownGroup, n.hasTombstone, n.isDeleting = was.hasKnownGroup, was.hasTombstone, was.isDeleting
 		*n.finding() = image.findings[i]
-		n.excessBytes, n.excessUpTo = was.excessBytes, was.excessUpTo
+		n.excessBytes, n.excessUpTo, n.pinned, n.pinnedBy = was.excessBytes, was.excessUpTo, was.pinned, was.pinnedBy
 		n.durable, n.last, n.lastWriteUnknown, n.compacted = was.durable, was.last, was.lastWriteUnknown, was.compacted
 	}
 }

@@ -23,6 +23,12 @@ const batchBytes, callBytes = 4 << 10, 8 << 10
 // checkSharing checks the use of the host's budgets after a turn. It counts the work itself, and not the slots.
 func (n *node) checkSharing() {
 	m := n.host
+	if n.driver != nil {
+		if n.wasBare {
+			n.bareUpTo = n.driver.Last()
+		}
+		n.wasBare = n.hasNothingToCompact()
+	}
 	var writes, sends, receives int
 	for _, other := range m.replicas {
 		if other.driver == nil {
@@ -61,9 +67,7 @@ func (m *hostMachine) checkBudgets() {
 		proposed += int64(max(batchBytes, g.settings.largestProposal()) + callBytes + g.settings.largestProposal())
 	}
 	for _, n := range m.replicas {
-		if n.driver != nil {
-			live -= min(n.driver.Pinned(), 2*int64(n.ballast+4*batchBytes)) // twice a snapshot and the slack of its hold
-		}
+		live -= n.pinnedBytes()
 	}
 	if excess := live - int64(m.sizes.logBytes); excess > 0 && !m.excusesLongLog(excess) {
 		m.judge.Failf("shared budgets", "%s holds %d bytes of entries in its log beyond LogBytes: %s", m.id, excess, m.describe())
@@ -82,14 +86,26 @@ func (m *hostMachine) checkBudgets() {
 	}
 }
 
+// pinnedBytes returns what the log keeps in place of a state. A pin ends with its replica, and the entries stay until the next one compacts them.
+func (n *node) pinnedBytes() int64 {
+	if n.pinned > 0 && n.pinnedBy != n.replica {
+		n.excessBytes, n.excessUpTo = n.excessBytes+n.pinned, max(n.excessUpTo, n.last)
+	}
+	n.pinned, n.pinnedBy = 0, n.replica
+	if n.driver != nil {
+		n.pinned = min(n.driver.Pinned(), 2*int64(n.ballast+4*batchBytes)) // twice a snapshot and the slack of its hold
+	}
+	return n.pinned
+}
+
 // noteExcess records entries that a log may take beyond its part of LogBytes. A replica takes all while it has
-// nothing to compact. One that has room takes a batch of any size before it measures again.
+// nothing to compact, and always those that a leader needs to serve or to change the members.
 func (n *node) noteExcess(entries proto.Entries) {
 	if n.host.shared.Log().Contents(uint64(n.group)).Compacted.Index >= uint64(n.excessUpTo) {
 		n.excessBytes = 0
 	}
 	bytes := entries.Size() + wal.RunOverhead*len(proto.RunsOf(entries))
-	if bytes > 0 && (n.hasNothingToCompact() || bytes > batchBytes) {
+	if bytes > 0 && (n.wasBare || entries.First() <= n.bareUpTo || n.hasNothingToCompact() || !hasCommands(entries)) {
 		n.excessBytes, n.excessUpTo = n.excessBytes+int64(bytes), max(n.excessUpTo, proto.LastIndex(entries))
 	}
 }
@@ -188,4 +204,13 @@ func (n *node) checkNewTenant(t *host.Tenant) {
 	case t.IsNew() && m.shared.Groups() > m.maxGroups:
 		n.judge.Failf("bounded groups", "%s has %d, and MaxGroups is %d", n.id, m.shared.Groups(), m.maxGroups)
 	}
+}
+
+func hasCommands(entries proto.Entries) bool {
+	for e := range entries.All() {
+		if e.Kind != proto.EntryNoop && !proto.IsConfiguration(e.Kind) {
+			return true
+		}
+	}
+	return false
 }

@@ -30,6 +30,10 @@ type tenancy struct {
 	// What LogBytes does not hold back, until the log is compacted up to an entry. See [node.noteExcess].
 	excessBytes int64
 	excessUpTo  proto.Index
+	wasBare     bool        // it had nothing to compact after its last turn
+	bareUpTo    proto.Index // the last entry that it has taken after such a turn, and may write later
+	pinned      int64
+	pinnedBy    *replica.Replica
 
 	// About the disk of the host.
 	hasKnownGroup bool // it has held entries of the group
