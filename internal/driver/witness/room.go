@@ -23,7 +23,7 @@ type Disk struct {
 }
 
 // growth is how many times what it keeps the window of a witness on a host may be.
-const growth = 2
+const growth = 3
 
 // RoomOf returns the room of a witness that keeps so many bytes. It is full at its limit, or at half of its room, so that the
 // other half holds the window.
