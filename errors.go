@@ -45,7 +45,7 @@ var (
 	ErrSessionExpired = proto.ErrSessionExpired
 
 	// ErrReplyDropped means that the command was executed once and its response is lost, because of
-	// Config.SessionReplyBytes or the restart of a [DurableStateMachine]. The Result has its Index and Term. If those
+	// Config.SessionReplyBytes or a crash of a [DurableStateMachine]. The Result has its Index and Term. If those
 	// are 0, the command was below SessionPlace.FirstAwaited, and may or may not have been executed earlier.
 	ErrReplyDropped = proto.ErrReplyDropped
 )

@@ -12,7 +12,7 @@ import (
 // gaps, and are the same on every member, so a reader can resume anywhere at its last index plus 1. It may keep Data,
 // and never delays the node.
 //
-// Commands never skips. If this member lacks the next entry, the error matches [ErrCompacted]. Then try another member,
+// Commands never skips. If this member may lack the next command, the error matches [ErrCompacted]. Then try another member,
 // or start over from [Node.Backup] and [ReadBackup]. [Node.RetainLog] keeps the entries that a reader needs.
 //
 // Two restores or recoveries of one log use the same indexes. So before you resume, pass the Index and Term of the last
@@ -41,11 +41,12 @@ func (n *Node) Commands(ctx context.Context, from Index) iter.Seq2[Command, erro
 
 // RetainLog makes this member keep its entries from index from on, across restarts, for [Node.Commands]. 0 ends that.
 // Each call replaces the previous one, so several readers need their lowest index. It returns once the request is on
-// disk, and may take effect even if ctx ends. If from is already gone, the error matches [ErrCompacted] and the
-// previous request stays.
+// disk, and may take effect even if ctx ends. If [Node.Commands] could not begin at from, the error matches
+// [ErrCompacted] and the previous request stays.
 //
 // The member still drops the entries if its disk fills, or if a snapshot, a restore or a recovery replaces its log. It
-// then sets Status.RetentionLost. A wiped or repaired member has lost the request too.
+// then sets Status.RetentionLost. A wiped or repaired member has lost the request too. Like a new one, it sets
+// Status.RetentionLost if its first snapshot covers commands that the sender retained.
 func (n *Node) RetainLog(ctx context.Context, from Index) error {
 	return n.replica.RetainLog(ctx, from)
 }

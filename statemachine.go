@@ -216,8 +216,8 @@ type ChecksumView interface {
 //
 // It must make each effect durable together with its index, and include the index in its snapshots. A restore must be
 // atomic, or use [PartialState]. The node keeps no second copy of the state. It streams a view to a follower that needs
-// one, while commands are applied and Sync is called. After a restart, replies to the commands since the last Sync may
-// be lost, see [ErrReplyDropped].
+// one, while commands are applied and Sync is called. After a crash, replies to the commands since the last Sync may
+// be lost, see [ErrReplyDropped]. A clean stop keeps them, if the Sync that it calls covers all commands.
 type DurableStateMachine interface {
 	// AppliedIndex returns the index of the last command that the state contains, or 0 if it is empty. It is called at
 	// the start and after each repair.

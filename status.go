@@ -87,7 +87,7 @@ type Status struct {
 	DiskBytes     uint64 `json:"disk_bytes,omitempty"`
 
 	// RetainedFrom is the index of the last [Node.RetainLog]. RetentionLost says that the member has dropped that
-	// entry, and retains nothing until the next call.
+	// entry, and retains nothing until the next call. A new member that lacks what its leader retained shows both.
 	RetainedFrom  Index `json:"retained_from,omitempty"`
 	RetentionLost bool  `json:"retention_lost,omitempty"`
 

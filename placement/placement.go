@@ -2,6 +2,9 @@
 // hosts report, and moves nothing itself. "raftctl retire" and "raftctl rebalance" carry its plans out.
 //
 // A program may do that too. It makes each [Move] by one call on any member of the group. It then plans again, until no move is left.
+//
+// A new replica lacks the entries that others keep for [raft.Node.RetainLog], and no plan waits for their readers. So move the
+// next replica of such a group only once the new one has a RetainedFrom in its status, and no RetentionLost.
 package placement
 
 import (

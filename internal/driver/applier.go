@@ -29,6 +29,9 @@ func (d *Driver) schedule() {
 			d.core.RecordRetention(*record)
 		}
 	}
+	if task.Capture != nil && task.Capture.Backup == nil {
+		proto.ForReadersIn(&task.Capture.Metadata).RetainedFrom = d.feed.RetainedFrom(t)
+	}
 	if task.Capture != nil && task.Capture.ForChecksum {
 		d.comparison.NoteAsked(t)
 	}

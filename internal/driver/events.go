@@ -61,7 +61,11 @@ func (d *Driver) handle(event core.Event) {
 			d.state.NoteReceived(e.Next)
 			d.room.NoteReceived(e.Next)
 		}
+		last := t.Log().Last()
 		d.step(e)
+		if record := d.feed.NoteInstalled(t, e.Complete, last); record != nil {
+			d.core.RecordRetention(*record)
+		}
 	case core.ChunkRead:
 		d.state.NoteChunk(t, e)
 		d.step(e)
@@ -79,7 +83,7 @@ func (d *Driver) handle(event core.Event) {
 
 	case *state.EntriesApplied:
 		t.Applied = e.Index
-		d.feed.NoteApplied(e.Index, e.Repeats)
+		d.feed.NoteApplied(e.Index, e.Repeats, e.HasSessions)
 		d.state.NoteApplied(e, d.room.Pressure(t, d.state.Stored(t)))
 		d.commands.finish(t.Finished())
 	case state.Restored:

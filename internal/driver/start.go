@@ -3,6 +3,7 @@ package driver
 import (
 	"time"
 
+	"github.com/raft/raft/internal/driver/part"
 	"github.com/raft/raft/internal/driver/state"
 	proto "github.com/raft/raft/internal/proto"
 )
@@ -32,10 +33,13 @@ func (d *Driver) ResumeAt(applied proto.Index) {
 }
 
 // ResumeRepeats tells a driver which repeats the sessions have found in the entries after an index, up to the applied one.
-func (d *Driver) ResumeRepeats(after proto.Index, repeats []proto.Index) {
+func (d *Driver) ResumeRepeats(after proto.Index, repeats []proto.Index, hasSessions bool) {
 	d.feed.NoteSkipped(after)
-	d.feed.NoteApplied(d.turn.Applied, repeats)
+	d.feed.NoteApplied(d.turn.Applied, repeats, hasSessions)
 }
+
+// ResumeSizes tells it the sizes of the entries that it will not apply, see [state.Owner.ResumeSizes].
+func (d *Driver) ResumeSizes(marks []part.Mark) { d.state.ResumeSizes(marks) }
 
 // ResumeWitness passes a witness the next entries of its log. It counts them, and finds the floor again.
 func (d *Driver) ResumeWitness(entries proto.Entries) {

@@ -30,11 +30,12 @@
 //	 FormerCluster (Cluster, Address, Fingerprint, Term, Last),
 //	 Divergence (At, Version, IsUncertain, AgreedAt, VoidUpTo), AcceptedAt, AskedBy, IsAlone, KeepsSessions,
 //	 askedBefore, Consent (Fingerprint, Members, Attempt), IsBound, FirstName, DismissedAt, Inviter, InviterAddress,
-//	 Retention (From, Lost, KnownUpTo, Repeats), HasSyncedCommands, SplitAt, RecoveredFrom, Quiet]
+//	 Retention (From, Lost, KnownUpTo, Repeats), HasSyncedCommands, SplitAt, RecoveredFrom, Quiet,
+//	 Retention.Idle (index and term of After, Last)]
 //
 // The [SnapshotMetadata] in a file is
 //
-//	[index and data of the configuration, sessions, details of refusals]
+//	[index and data of the configuration, sessions, details of refusals, index and term of IdleAfter, RetainedFrom]
 //
 // The file named cluster holds a [ClusterRecord], followed by a CRC-32C:
 //

@@ -68,8 +68,9 @@ func (l *Learned) fields(c *codec) {
 	c.fingerprint(&l.AskedBy)
 	c.flag(&l.IsAlone)
 	c.flag(&l.KeepsSessions)
-	hasAll := c.reading || l.HasSyncedCommands || l.SplitAt > 0 || l.RecoveredFrom != [16]byte{} || l.Quiet > 0
-	hasRetention := hasAll || l.Retention.From > 0
+	hasIdle := c.reading || l.Retention.Idle.Last > 0
+	hasAll := hasIdle || l.HasSyncedCommands || l.SplitAt > 0 || l.RecoveredFrom != [16]byte{} || l.Quiet > 0
+	hasRetention := hasAll || l.Retention.From > 0 || l.Retention.KnownUpTo > 0
 	hasRemoval := hasRetention || l.DismissedAt > 0 || l.Inviter != ""
 	hasName := hasRemoval || l.FirstName != ""
 	hasConsent := hasName || l.Consent != Consent{}
@@ -96,6 +97,9 @@ func (l *Learned) fields(c *codec) {
 		number(c, &l.SplitAt)
 		c.fingerprint(&l.RecoveredFrom)
 		number(c, &l.Quiet)
+	}
+	if hasIdle {
+		l.Retention.Idle.fields(c)
 	}
 }
 

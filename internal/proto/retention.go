@@ -1,6 +1,6 @@
 package raft
 
-// Retention is what a node stores for Node.RetainLog. The zero value retains nothing.
+// Retention is what a node stores for the readers of its log. The zero value retains nothing.
 //
 // The log does not show which commands of sessions the state machine has executed, and a start does not apply the entries
 // before its snapshot again. So that is stored too. Package feed encodes it.
@@ -10,6 +10,32 @@ type Retention struct {
 	Lost      Index // the last entry about which it cannot be found out
 	KnownUpTo Index
 	Repeats   []byte // the commands up to there that were not executed
+
+	Idle IdleEntries // at the end of the last snapshot that has replaced the log
+}
+
+// IdleEntries are entries without a command, so that no reader misses them. The zero value has none.
+type IdleEntries struct {
+	After EntryID
+	Last  Index
+}
+
+// LastMissed returns the last entry that a reader may miss in a log that is compacted up to an entry.
+func (e IdleEntries) LastMissed(compacted EntryID) EntryID {
+	if e.After.Index < compacted.Index && compacted.Index <= e.Last {
+		return e.After
+	}
+	return compacted
+}
+
+func (e *IdleEntries) fields(c *codec) {
+	e.After.fields(c)
+	number(c, &e.Last)
+}
+
+func (id *EntryID) fields(c *codec) {
+	number(c, &id.Index)
+	number(c, &id.Term)
 }
 
 func (r *Retention) fields(c *codec) {

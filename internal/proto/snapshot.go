@@ -13,7 +13,18 @@ type SnapshotMetadata struct {
 	EntryID                          // the last entry that the snapshot covers
 	Configuration ConfigurationEntry // in force at that entry (thesis §5.1)
 	Sessions      []byte             // the client sessions at that entry (§6.3); empty if there never were any
+
+	forReaders ForReaders
 }
+
+// ForReaders is what a snapshot tells the readers of a log that it replaces. Each field is zero if it is not known.
+type ForReaders struct {
+	IdleAfter    EntryID // no command follows this entry, up to the last
+	RetainedFrom Index   // the member that took the snapshot retained the entries from here on
+}
+
+// ForReadersIn returns that part of the metadata, which is not public.
+func ForReadersIn(m *SnapshotMetadata) *ForReaders { return &m.forReaders }
 
 // BackupTarget receives a state in place of a snapshot file.
 type BackupTarget interface {
@@ -48,14 +59,19 @@ func UnmarshalSnapshotMetadata(m *SnapshotMetadata, data []byte) error {
 func (m *SnapshotMetadata) fields(c *codec) {
 	number(c, &m.Configuration.Index)
 	c.bytes(&m.Configuration.Data)
-	if c.reading && c.left == 0 || !c.reading && len(m.Sessions) == 0 { // files without sessions end here
+	isForReaders := m.forReaders != ForReaders{}
+	if c.reading && c.left == 0 || !c.reading && len(m.Sessions) == 0 && !isForReaders { // a file may end here
 		return
 	}
 	table, details := session.Split(m.Sessions)
 	c.bytes(&table)
 	c.optionalFields()
-	if c.reading || len(details) > 0 {
+	if c.reading || len(details) > 0 || isForReaders {
 		c.bytes(&details)
+	}
+	if c.reading || isForReaders {
+		m.forReaders.IdleAfter.fields(c)
+		number(c, &m.forReaders.RetainedFrom)
 	}
 	if c.reading {
 		m.Sessions = append(slices.Clip(table), details...)

@@ -194,7 +194,7 @@ func survivorOf(c *core.Core, storage store.Storage) (Survivor, error) {
 		return Survivor{}, err
 	}
 	v, retained := c.View(), c.RetainedFrom()
-	if retained < v.First || retained > v.Last {
+	if retained <= c.Learned().Retention.Idle.LastMissed(c.Log().Compacted()).Index || retained > v.Last {
 		retained = 0
 	}
 	return Survivor{

@@ -39,10 +39,14 @@ type applier struct {
 	lastCommand    proto.Index // that the state machine has; 0 after a restore
 	midChange      bool        // a change of the state has begun and not ended
 
+	idleAfter proto.EntryID // no command follows, up to the present entry; zero: not known
+	recent    recentRepeats
+
 	awaitsFirstSync bool // the node does not know of a command that the state machine has made durable
 
-	unsynced   *unsyncedRestore  // nil: none
-	checkpoint *proto.Checkpoint // that no Sync has covered yet; nil: none
+	checkpointed proto.Index       // the entry of the checkpoint on the disk
+	unsynced     *unsyncedRestore  // nil: none
+	checkpoint   *proto.Checkpoint // that no Sync has covered yet; nil: none
 
 	mu      sync.Mutex          // guards waiting, which a node that stops claims too
 	waiting []driver.WaitingRun // callers of the present task that are not answered yet, in order
@@ -136,10 +140,15 @@ func (a *applier) applyAll(task *driver.ApplyTask) error {
 			return fmt.Errorf("cannot read the log to apply entries %d to %d: %w", next, task.Last, err)
 		}
 		a.midChange = true
-		if err := a.applyInChunks(entries); err != nil || a.stopped.Load() {
+		last, err := a.applyInChunks(entries)
+		if err != nil || a.stopped.Load() && a.machine.ApplyBatch == nil { // that one leaves its chunk
 			return err
 		}
-		a.reached, a.midChange = proto.LastIndex(entries), false
+		a.reached, a.midChange = last, false
+		if a.stopped.Load() {
+			a.recent.Add(last, a.repeats)
+			return nil
+		}
 		next = proto.LastIndex(entries) + 1
 		a.syncFirstCommands(entries)
 		a.report(state.EntriesApplied{Index: next - 1, Bytes: entries.Size(), Done: next > task.Last})
@@ -148,7 +157,8 @@ func (a *applier) applyAll(task *driver.ApplyTask) error {
 }
 
 func (a *applier) report(e state.EntriesApplied) {
-	e.Repeats, a.repeats = a.repeats, nil
+	e.Repeats, e.HasSessions, a.repeats = a.repeats, a.sessions.WasUsed(), nil
+	a.recent.Add(e.Index, e.Repeats)
 	a.replica.postApplied(e)
 }
 
@@ -162,15 +172,15 @@ func (a *applier) entries(task *driver.ApplyTask, first proto.Index) (proto.Entr
 
 // applyInChunks applies entries in chunks, and answers their proposers after each. A BatchStateMachine gets
 // all commands at once. For any other state machine the chunks double from one command while they
-// are fast. That batches the answers without delaying any for long.
-func (a *applier) applyInChunks(entries proto.Entries) error {
+// are fast. That batches the answers without delaying any for long. It returns the end of the last chunk.
+func (a *applier) applyInChunks(entries proto.Entries) (proto.Index, error) {
 	start := a.now()
 	reported := start
 	for entry := range entries.All() {
 		command, ok := entry.Data, true
 		if entry.Kind != proto.EntryCommand || entry.Index <= a.alreadyApplied { // two calls are much for a small command
 			if err := proto.CheckKind(entry); err != nil {
-				return err
+				return 0, err
 			}
 			command, ok = a.commandIn(entry)
 		}
@@ -182,7 +192,7 @@ func (a *applier) applyInChunks(entries proto.Entries) error {
 			continue
 		}
 		if err := a.applyChunk(); err != nil || a.stopped.Load() {
-			return err
+			return entry.Index, err
 		}
 		now := a.now()
 		if now-reported >= SlowChunk { // otherwise the end of the task comes soon enough
@@ -196,13 +206,13 @@ func (a *applier) applyInChunks(entries proto.Entries) error {
 		}
 		start = now
 	}
-	return a.applyChunk()
+	return proto.LastIndex(entries), a.applyChunk()
 }
 
 // commandIn returns the command of a session's entry, if it has one to execute.
 func (a *applier) commandIn(entry proto.LogEntry) (command []byte, ok bool) {
 	if entry.Index <= a.alreadyApplied {
-		a.repeats = replaySession(a.sessions, entry, a.repeats)
+		a.repeats, a.idleAfter = replaySession(a.sessions, entry, a.repeats), proto.EntryID{Index: entry.Index, Term: entry.Term}
 		return nil, false
 	}
 	switch entry.Kind {
@@ -224,10 +234,13 @@ func (a *applier) applyChunk() error {
 		return nil
 	}
 	a.results = slices.Grow(a.results[:0], n)[:n]
-	if err := a.execute(); err != nil || a.stopped.Load() {
+	if err := a.execute(); err != nil {
 		return err
 	}
 	a.finishSessions()
+	if a.stopped.Load() {
+		return nil
+	}
 	a.values.add(a.commands, a.results, a.steps)
 	a.answering = true
 	a.answer()
@@ -260,8 +273,8 @@ func (a *applier) execute() (err error) {
 	if len(a.commands) == 0 {
 		return nil
 	}
-	at := a.commands[0].Index
-	a.lastCommand = a.commands[len(a.commands)-1].Index
+	at, last := a.commands[0].Index, &a.commands[len(a.commands)-1]
+	a.lastCommand, a.idleAfter = last.Index, proto.EntryID{Index: last.Index, Term: last.Term}
 	defer func() {
 		if p := recover(); p != nil {
 			err = ofApplication(fmt.Errorf("state machine panicked at entry %d: %v\n%s", at, p, debug.Stack()))
@@ -343,6 +356,9 @@ func (a *applier) capture(task *state.CaptureTask) (err error) {
 		}
 	}()
 	captured := state.Captured{Job: proto.SnapshotJob{Metadata: task.Metadata, Backup: task.Backup, ForChecksum: task.ForChecksum}}
+	if !task.ForChecksum { // the driver has recorded them
+		a.recent = recentRepeats{after: task.Metadata.Index}
+	}
 	switch {
 	case task.SyncOnly:
 		a.replica.Post(a.persist(task.Metadata.EntryID, false))
@@ -356,6 +372,9 @@ func (a *applier) capture(task *state.CaptureTask) (err error) {
 	}
 	if !task.ForChecksum {
 		captured.Job.Metadata.Sessions = a.sessions.Encode()
+	}
+	if task.Backup == nil {
+		proto.ForReadersIn(&captured.Job.Metadata).IdleAfter = a.idleAfter
 	}
 	captured.Job.View, captured.Err = a.captureView()
 	a.replica.Post(captured)

@@ -5,7 +5,9 @@ import (
 	"fmt"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/feed"
 	"github.com/raft/raft/internal/driver/state"
+	"github.com/raft/raft/internal/guard"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
 )
@@ -22,7 +24,8 @@ func (a *applier) persist(at proto.EntryID, isExact bool) state.Synced {
 	if err != nil || a.unsynced != nil {
 		return synced
 	}
-	present := proto.Checkpoint{EntryID: at, Command: max(index, a.lastCommand), Sessions: a.sessions.Encode()}
+	present := proto.Checkpoint{EntryID: at, Command: max(index, a.lastCommand), Sessions: a.sessions.Encode(), IdleAfter: a.idleAfter}
+	a.recent.addTo(&present)
 	if len(present.Sessions) == 0 && !isExact {
 		synced.Index = min(index, at.Index)
 		return synced
@@ -36,6 +39,41 @@ func (a *applier) persist(at proto.EntryID, isExact bool) state.Synced {
 	}
 	synced.Index, synced.SessionBytes = covered.Index, uint64(len(covered.Sessions))
 	return synced
+}
+
+// saveReplies ends a clean stop. A start does not execute the commands again that the state machine has kept, so only a
+// checkpoint can have their replies.
+func (r *Replica) saveReplies() error {
+	a := r.applier
+	if !a.machine.isDurable() || a.sessions.ReplyBytes() == 0 || a.lastCommand <= a.checkpointed {
+		return nil
+	}
+	task := r.driver.LastCapture(a.reached)
+	if task == nil {
+		return nil
+	}
+	return guard.Call(theMachine, func() error { return a.persist(task.Metadata.EntryID, false).Err })
+}
+
+// recentRepeats are those that the hard state may lack. A checkpoint that the driver has not asked for carries them, because
+// no start replays the sessions before it.
+type recentRepeats struct {
+	after proto.Index
+	feed.Repeats
+}
+
+func (r *recentRepeats) addTo(p *proto.Checkpoint) {
+	if record := r.Record(0, p.Index); record.KnownUpTo == p.Index {
+		p.RepeatsFrom, p.Repeats = r.after+1, record.Repeats
+	}
+}
+
+// repeatsIn returns what addTo has added, as far as it can be read.
+func repeatsIn(p proto.Checkpoint) recentRepeats {
+	if r := feed.Resume(proto.Retention{KnownUpTo: p.Index, Repeats: p.Repeats}); p.RepeatsFrom > 0 && r.Known() == p.Index {
+		return recentRepeats{p.RepeatsFrom - 1, r}
+	}
+	return recentRepeats{after: p.Index}
 }
 
 // persistRestore is persist for a sync that the driver has not asked for. Its checkpoint is that of the restored snapshot. The
@@ -59,6 +97,7 @@ func (a *applier) writeCheckpoint(p proto.Checkpoint) error {
 	if err := store.SnapshotsOf(a.storage).WriteCheckpoint(p); err != nil {
 		return fmt.Errorf("the checkpoint cannot be written: %w", err)
 	}
+	a.checkpointed = p.Index
 	return nil
 }
 

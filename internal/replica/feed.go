@@ -40,6 +40,33 @@ func (r *Replica) RetainLog(ctx context.Context, from proto.Index) error {
 	return err
 }
 
+// resumeFeed finds out what readers need to know of the entries that a start does not apply. It reads retained ones for their
+// sizes, which say how many must go once space is scarce.
+func (r *Replica) resumeFeed(checkpoint proto.Checkpoint) {
+	a, log := r.applier, r.core.Log()
+	if term, isKnown := log.Term(a.reached); a.reached == checkpoint.Index && checkpoint.IdleAfter.Index > 0 {
+		a.idleAfter = checkpoint.IdleAfter
+	} else if isKnown {
+		a.idleAfter = proto.EntryID{Index: a.reached, Term: term}
+	}
+	last := min(max(a.reached, r.core.Snapshot().Index), log.Last())
+	if r.core.RetainedFrom() == 0 || last < log.FirstKept() {
+		return
+	}
+	const samples = 1024
+	marks, step := []part.Mark{{Index: log.Compacted().Index}}, 1+(last-log.FirstKept())/samples
+	_ = scanLog(r.storage, log.Terms(), log.FirstKept(), last, func(entries proto.Entries) { // whoever needs the entries reports their damage
+		for _, run := range proto.RunsOf(entries) {
+			if n := len(marks); n == 1 || marks[n-1].Index >= marks[n-2].Index+step {
+				marks = append(marks, marks[n-1])
+			}
+			m := &marks[len(marks)-1]
+			m.Index, m.Bytes = run.Last(), m.Bytes+uint64(len(run.Body))
+		}
+	})
+	r.driver.ResumeSizes(marks[1:])
+}
+
 // executeFeedWork hands out the work for readers of the log.
 func (r *Replica) executeFeedWork(w *driver.Work) {
 	for _, read := range w.FeedReads {

@@ -58,7 +58,7 @@ func (r *Replica) jump(ctx context.Context, storage store.Storage, c *core.Core,
 			return fmt.Errorf("entry %d cannot be read: %w", a.reached+1, proto.ErrCompacted)
 		}
 	}
-	to.Sessions = a.sessions.Encode()
+	to.Sessions, a.idleAfter, a.recent = a.sessions.Encode(), proto.EntryID{}, recentRepeats{} // no reader crosses the gap
 	keep := func() error { return guard.Call(theMachine, func() error { return a.keepAs(to) }) }
 	if err := withRoom(ctx, storage, c, keep); err != nil {
 		return err
@@ -97,7 +97,10 @@ func openSnapshots(c *core.Core, snapshots *store.Snapshots) error {
 // setRetainedAside copies the entries that the log keeps for a reader into a file. No other member is left to have them.
 func (r *Replica) setRetainedAside(ctx context.Context, storage store.Storage, c *core.Core) error {
 	first, last := c.RetainedFrom(), c.Configuration().Gap.After.Index
-	if first <= c.Log().Compacted().Index || first > last {
+	if first <= c.Learned().Retention.Idle.LastMissed(c.Log().Compacted()).Index {
+		return nil
+	}
+	if first = max(first, c.Log().FirstKept()); first > last {
 		return nil
 	}
 	name, err := store.SnapshotsOf(storage).SetAside(first, last, func(next proto.Index) (proto.Entries, error) {

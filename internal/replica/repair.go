@@ -317,6 +317,7 @@ type repairState struct {
 	leaderContacts       []procedure.LeaderContact // see [procedure.StepContext]
 	stopApplier          func()                    // of the last disk
 	savesState           bool                      // when that disk is released, see [Replica.mustSaveState]
+	savesReplies         bool                      // likewise, see [Replica.saveReplies]
 	directoryLock        io.Closer                 // owned by the jobs between two disks
 	lastIncarnation      uint64                    // the incarnation by which leaders address this node; 0: not known
 	lastCluster          proto.ClusterID

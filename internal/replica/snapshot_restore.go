@@ -81,7 +81,8 @@ func (a *applier) restoreSessions(reader *snapshot.Reader) error {
 	}
 	table, err := session.Decode(m.Sessions)
 	if err == nil {
-		*a.sessions = *table
+		at := proto.EntryID{Index: proto.Index(reader.Info().Index), Term: proto.Term(reader.Info().Term)}
+		*a.sessions, a.idleAfter, a.recent = *table, cmp.Or(proto.ForReadersIn(&m).IdleAfter, at), recentRepeats{after: at.Index}
 	}
 	return err
 }

@@ -48,6 +48,7 @@ func (r *Replica) Stop(cause error) {
 		if r.savesState = r.mustSaveState(cause); !r.savesState { // half a task would leave a state that belongs to no entry
 			r.applier.stop()
 		}
+		r.savesReplies = cause == nil
 	} else if r.stopApplier != nil {
 		r.stopApplier()
 	}
@@ -143,6 +144,10 @@ func (r *Replica) Release() (isIntact bool) {
 	if r.savesState && isIntact {
 		if err := r.saveState(); err != nil {
 			r.env.Warn("could not save the state beside its damaged files", err)
+		}
+	} else if r.savesReplies && isIntact {
+		if err := r.saveReplies(); err != nil {
+			r.env.Warn("could not save the replies of sessions", err)
 		}
 	}
 	return isIntact

@@ -18,6 +18,7 @@ type Feed struct {
 	readers   []*Wait
 	job       *Examination // under way; nil: none
 	retention retention
+	idle      proto.IdleEntries
 	jobs      Jobs
 }
 
@@ -66,7 +67,9 @@ func (Examined) IsEvent()  {}
 const maxWaits = 1 << 12
 
 // New returns the feed of a node whose hard state has a record.
-func New(record proto.Retention) Feed { return Feed{repeats: Resume(record)} }
+func New(record proto.Retention) Feed {
+	return Feed{repeats: Resume(record), idle: record.Idle}
+}
 
 // refusal returns why one more caller may not wait beside so many, or nil.
 func refusal(t *part.Turn, waiting int) error {
@@ -91,7 +94,10 @@ func (f *Feed) Cancel(cancelled *Wait) {
 }
 
 // NoteApplied records the repeats among the entries up to an index.
-func (f *Feed) NoteApplied(upTo proto.Index, repeats []proto.Index) { f.repeats.Add(upTo, repeats) }
+func (f *Feed) NoteApplied(upTo proto.Index, repeats []proto.Index, hasSessions bool) {
+	f.repeats.Add(upTo, repeats)
+	f.retention.hasSessions = f.retention.hasSessions || hasSessions || len(repeats) > 0
+}
 
 // NoteSkipped records that the state machine has got to an entry without applying those before.
 func (f *Feed) NoteSkipped(to proto.Index) { f.repeats.Skip(to) }
@@ -114,6 +120,9 @@ func (f *Feed) TakeJobs() (jobs Jobs) {
 // serve reports whether it has dealt with a reader.
 func (f *Feed) serve(t *part.Turn, w *Wait, maxBytes int) bool {
 	log, last := t.Log(), min(t.Applied, t.Commit()) // after a repair the state may be ahead
+	if w.From > f.lastMissed(t) {
+		w.From = max(w.From, log.FirstKept())
+	}
 	if doubt := f.repeats.Doubt(); w.From <= doubt.Last {
 		last = min(last, doubt.First-1)
 		if w.From >= doubt.First {
@@ -138,10 +147,15 @@ func (f *Feed) serve(t *part.Turn, w *Wait, maxBytes int) bool {
 	return true
 }
 
+// lastMissed returns the last compacted entry that may be a command.
+func (f *Feed) lastMissed(t *part.Turn) proto.Index {
+	return f.idle.LastMissed(t.Log().Compacted()).Index
+}
+
 // checkReadable returns an error if a reader would miss an entry from an index on.
 func (f *Feed) checkReadable(t *part.Turn, from proto.Index) error {
 	switch first, lost := t.Log().FirstKept(), f.repeats.Lost(); {
-	case from < first:
+	case from <= f.lastMissed(t):
 		return fmt.Errorf("%w: node %s has its log from entry %d on, and not from %d", proto.ErrCompacted, t.ID(), first, from)
 	case from <= lost:
 		return fmt.Errorf("%w: node %s has compacted the sessions that tell which commands up to entry %d were executed", proto.ErrCompacted, t.ID(), lost)

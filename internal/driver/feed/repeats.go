@@ -119,6 +119,19 @@ func (r *Repeats) Record(from, durable proto.Index) proto.Retention {
 	return record
 }
 
+// Indexes returns all repeats that r knows.
+func (r *Repeats) Indexes() (all []proto.Index) {
+	for _, s := range r.spans {
+		for index := s.First; index <= s.Last; index++ {
+			all = append(all, index)
+		}
+	}
+	return all
+}
+
+// Known returns the last entry that was added or skipped.
+func (r *Repeats) Known() proto.Index { return r.known }
+
 // Resume returns what Record has encoded. It knows nothing if that cannot be read.
 func Resume(record proto.Retention) Repeats {
 	r := Repeats{known: record.KnownUpTo, lost: record.Lost}

@@ -1,8 +1,10 @@
 package feed
 
 import (
+	"cmp"
 	"slices"
 
+	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver/part"
 	proto "github.com/raft/raft/internal/proto"
 )
@@ -14,10 +16,11 @@ type retention struct {
 	requests []RetainRequested // they wait for an examination
 	saving   []savingRetention
 
-	recordedAt proto.Index // what was applied and durable when the record was last made
-	recordedBy uint64      // that change of the hard state
-	isLogged   bool        // a log line has said that it is lost
-	isGivenUp  bool        // its examination has failed, and is not repeated unasked
+	hasSessions bool        // the log may have repeats
+	recordedAt  proto.Index // what was applied and durable when the record was last made
+	recordedBy  uint64      // that change of the hard state
+	isLogged    bool        // a log line has said that it is lost
+	isGivenUp   bool        // its examination has failed, and is not repeated unasked
 }
 
 // RetainRequested asks a node to keep its entries from an index on. The wait ends once that is durable.
@@ -43,27 +46,29 @@ func (f *Feed) Retain(t *part.Turn, e RetainRequested) {
 	r.requests, r.isGivenUp = append(r.requests, e), false
 }
 
-// retainedFrom returns the first entry that the log keeps on request, or 0. Once that is gone, later ones are of no use to its reader.
-func (f *Feed) retainedFrom(t *part.Turn) proto.Index {
-	if from := t.RetainedFrom(); from > max(t.Log().Compacted().Index, f.repeats.Lost()) {
+// RetainedFrom returns the first entry that the log keeps on request, or 0. Once that is gone, later ones are of no use to its reader.
+func (f *Feed) RetainedFrom(t *part.Turn) proto.Index {
+	if from := t.RetainedFrom(); from > max(f.lastMissed(t), f.repeats.Lost()) {
 		return from
 	}
 	return 0
 }
 
-// IsRetentionLost reports whether it is gone.
+// keepsRepeats reports whether the record has to follow the applied entries.
+func (f *Feed) keepsRepeats(t *part.Turn) bool {
+	return f.retention.hasSessions || f.RetainedFrom(t) > 0
+}
+
+// IsRetentionLost reports whether the retained entry is gone.
 func (f *Feed) IsRetentionLost(t *part.Turn) bool {
-	return t.RetainedFrom() > 0 && f.retainedFrom(t) == 0
+	return t.RetainedFrom() > 0 && f.RetainedFrom(t) == 0
 }
 
 // NextRetention carries out the requests in order, up to one that changes the record. It returns that record, which must be the next change
-// of the hard state, or nil. Retained entries are examined at once, because the next compaction may drop the sessions that this needs.
+// of the hard state, or nil. Entries in doubt are examined at once, because the next compaction may drop the sessions that this needs.
 func (f *Feed) NextRetention(t *part.Turn, lacksState bool) *proto.Retention {
 	r := &f.retention
-	if t.RetainedFrom() == 0 && len(r.requests)+len(r.saving) == 0 {
-		return nil
-	}
-	if !r.isGivenUp && (f.retainedFrom(t) > 0 || len(r.requests) > 0) {
+	if !r.isGivenUp && (f.keepsRepeats(t) || len(r.requests) > 0) {
 		f.examine(t)
 	}
 	for len(r.requests) > 0 && (r.requests[0].From == 0 || f.repeats.Doubt().Last == 0 && !lacksState) {
@@ -97,10 +102,26 @@ func (f *Feed) retain(t *part.Turn, e RetainRequested) (record *proto.Retention)
 
 func (f *Feed) record(t *part.Turn, from proto.Index) *proto.Retention {
 	f.retention.recordedAt, f.retention.recordedBy = t.Finished(), t.LastChange()+1
-	if from == 0 {
-		return new(proto.Retention)
+	var record proto.Retention
+	if from > 0 || f.retention.hasSessions {
+		record = f.repeats.Record(from, t.Log().Durable())
 	}
-	return new(f.repeats.Record(from, t.Log().Durable()))
+	record.Idle = f.idle
+	return &record
+}
+
+// NoteInstalled returns the record, as NextRetention does, of a node whose log, which ended at an entry, a snapshot has replaced. A new
+// member lacks what the sender retains, so that is its lost retention. It takes over no other, because nobody may ever end it.
+func (f *Feed) NoteInstalled(t *part.Turn, m *proto.SnapshotMetadata, last proto.Index) *proto.Retention {
+	if m == nil || !t.IsInstalling() || t.Log().Compacted() != m.EntryID {
+		return nil
+	}
+	told, from := proto.ForReadersIn(m), t.RetainedFrom()
+	f.idle = proto.IdleEntries{After: cmp.Or(told.IdleAfter, m.EntryID), Last: m.Index}
+	if from == 0 && last <= core.BootstrapIndex && told.RetainedFrom <= f.lastMissed(t) {
+		from = told.RetainedFrom
+	}
+	return f.record(t, from)
 }
 
 func (r *retention) endSaved(t *part.Turn, upTo uint64, err error) {
@@ -112,27 +133,27 @@ func (r *retention) endSaved(t *part.Turn, upTo uint64, err error) {
 	})
 }
 
-// AreRepeatsSaved reports whether the state may be captured. The repeats among retained entries must be durable before, because no start
-// applies them again.
+// AreRepeatsSaved reports whether the state may be captured. The repeats must be durable before, because no start applies their
+// entries again.
 func (f *Feed) AreRepeatsSaved(t *part.Turn) bool {
-	return f.retainedFrom(t) == 0 || f.retention.recordedAt == t.Applied && t.IsSaved(f.retention.recordedBy)
+	return !f.keepsRepeats(t) || f.retention.recordedAt == t.Applied && t.IsSaved(f.retention.recordedBy)
 }
 
 // SaveRepeats returns the record that has them, as NextRetention does.
 func (f *Feed) SaveRepeats(t *part.Turn) *proto.Retention {
-	if from := f.retainedFrom(t); from > 0 && f.retention.recordedAt != t.Applied {
-		return f.record(t, from)
+	if f.keepsRepeats(t) && f.retention.recordedAt != t.Applied {
+		return f.record(t, t.RetainedFrom())
 	}
 	return nil
 }
 
 // AddClaims appends the retention, and the requests for one.
 func (f *Feed) AddClaims(claims []part.Claim, t *part.Turn) []part.Claim {
-	if from := f.retainedFrom(t); from > 0 {
+	if from := f.RetainedFrom(t); from > 0 {
 		claims = append(claims, part.Claim{After: from - 1, Kind: part.Promise})
 	}
 	for _, e := range f.retention.requests {
-		if e.From > t.Log().Compacted().Index {
+		if e.From > f.lastMissed(t) {
 			claims = append(claims, part.Claim{After: e.From - 1, Kind: part.Promise})
 		}
 	}

@@ -40,9 +40,8 @@ type Pressure struct {
 	ExceedsShare    bool // the log has used up its part of the host's
 	SnapshotLacked  bool // the last one has found no space, and there is none since
 
-	Spare    uint64 // bounds the entries that stay as a precaution
-	Margin   int64  // of the volume, which nothing counts on
-	LogBytes int64  // what the entries take, or a little more
+	Spare  uint64 // bounds the entries that stay as a precaution
+	Margin int64  // of the volume, which nothing counts on
 }
 
 // Stored is what the state has on the disk, and can do to free some.
@@ -76,9 +75,8 @@ type Mark struct {
 
 // Sizes tells about how large applied entries are.
 type Sizes struct {
-	Total uint64      // of those that were applied since the start
-	After proto.Index // the sizes of the entries up to here are not known
-	Marks []Mark      // samples, oldest first
+	Total uint64 // of those that were applied since the start
+	Marks []Mark // samples, oldest first
 }
 
 // At returns about how many bytes had been applied at an index.

@@ -50,6 +50,9 @@ func (r *Reads) CancelResolution(cancelled *Resolution) {
 func (r *Reads) FinishResolutions(t *part.Turn) {
 	r.resolutions = slices.DeleteFunc(r.resolutions, func(one *Resolution) bool {
 		committed, decided, err := t.EntryOutcome(one.EntryID)
+		if err != nil {
+			committed, err = outcomeAmongIdle(t, one.EntryID, err)
+		}
 		switch {
 		case !decided && !r.isOfAnotherHistory(t, one):
 			return false
@@ -60,6 +63,15 @@ func (r *Reads) FinishResolutions(t *part.Turn) {
 		}
 		return true
 	})
+}
+
+// outcomeAmongIdle judges a compacted entry that only entries without a command follow. A reader that has stopped there misses nothing.
+func outcomeAmongIdle(t *part.Turn, id proto.EntryID, unknown error) (committed bool, err error) {
+	compacted := t.Log().Compacted()
+	if known := t.Learned().Retention.Idle.LastMissed(compacted); id.Index == known.Index || id.Index > known.Index && known.Term == compacted.Term {
+		return id.Term == known.Term, nil
+	}
+	return false, unknown
 }
 
 // isOfAnotherHistory reports whether an entry with a later term than this node's is of another history.

@@ -96,7 +96,7 @@ func (r *Room) Pressure(t *part.Turn, s part.Stored) part.Pressure {
 		IsScarce:        r.plan.isTight || r.isFull || share.IsLong && share.Bytes > share.Unused,
 		EndsNecessities: hasWaited && (r.plan.isTight || r.disk.Share.Bytes > r.pin.bytes),
 		ExceedsShare:    r.exceedsShare(logOf(t, s)), SnapshotLacked: r.snapshotLacksSpace(),
-		Spare: r.spareBytes(s.SnapshotBytes), Margin: r.disk.Margin, LogBytes: r.logBytes(),
+		Spare: r.spareBytes(s.SnapshotBytes), Margin: r.disk.Margin,
 	}
 }
 

@@ -41,11 +41,22 @@ func (y yielding) of(c part.Claim) proto.Index {
 		return y.sizes.Within(y.applied, c.Bytes)
 	case c.Kind == part.Promise && !p.IsScarce:
 		return 0
-	case c.Kind == part.Promise && c.After < y.sizes.After && uint64(p.LogBytes) > p.Spare: // the bound does not know those entries
-		return everything
 	default:
 		return y.precaution
 	}
+}
+
+// ResumeSizes takes samples of the entries that a start does not apply. Their bytes lie before Sizes.Total begins to count, so
+// they wrap around. Only differences are used.
+func (o *Owner) ResumeSizes(marks []part.Mark) {
+	for _, m := range marks {
+		o.sizes.Marks = append(o.sizes.Marks, part.Mark{Index: m.Index, Bytes: m.Bytes - marks[len(marks)-1].Bytes})
+	}
+}
+
+// forgetSizes drops the samples of the entries up to an index.
+func (o *Owner) forgetSizes(upTo proto.Index) {
+	o.sizes.Marks = slices.DeleteFunc(o.sizes.Marks, func(m part.Mark) bool { return m.Index <= upTo })
 }
 
 // utmost returns how far claims yield at the most, under the present pressure.
@@ -87,8 +98,7 @@ func (o *Owner) Trim(f Facts, covered part.Mark) proto.Index {
 	if accepted := f.Learned().AcceptedAt; accepted <= covered.Index {
 		upTo = max(upTo, accepted)
 	}
-	gone := max(f.Log().Compacted().Index, upTo)
-	o.sizes.Marks = slices.DeleteFunc(o.sizes.Marks, func(m part.Mark) bool { return m.Index <= gone })
+	o.forgetSizes(max(f.Log().Compacted().Index, upTo))
 	return upTo
 }
 

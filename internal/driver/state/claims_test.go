@@ -34,3 +34,19 @@ func TestHowFarClaimsYield(t *testing.T) {
 		require.EqualValues(t, min(test.allows, 95), y.allows(part.Claim{After: 95}, test.claim), "%s, beside a later claim", name)
 	}
 }
+
+// The log has 100 entries of 10 bytes from before the start, and 10 more.
+func TestPromiseYieldsAsFarAsWithoutARestart(t *testing.T) {
+	var o Owner
+	var before []part.Mark
+	for i := range proto.Index(100) {
+		before = append(before, part.Mark{Index: i + 1, Bytes: 10 * uint64(i+1)})
+	}
+	o.Tune(Settings{SnapshotEntries: 1, SnapshotBytes: 1000})
+	o.ResumeSizes(before)
+	o.NoteApplied(&EntriesApplied{Index: 110, Bytes: 100}, part.Pressure{})
+	for spare, allows := range map[uint64]proto.Index{2000: 50, 600: 50, 300: 79} {
+		y := yielding{precaution: o.sizes.Within(o.sizes.At(110), spare), sizes: o.sizes, pressure: part.Pressure{IsScarce: true, Spare: spare}}
+		require.Equal(t, allows, y.allows(part.Claim{After: 50, Kind: part.Promise}), "%d bytes to spare", spare)
+	}
+}

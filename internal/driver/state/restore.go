@@ -105,7 +105,7 @@ func (o *Owner) NoteRestored(t *part.Turn, e Restored) {
 	index := e.ID.Index
 	o.applying, o.restore = false, restore{beganOld: o.restore.beganOld, isFresh: o.restore.isFresh}
 	o.last, o.size, o.durable.restored = part.Mark{Index: index, Bytes: o.sizes.Total}, e.Size, index
-	o.sizes.After, o.sizes.Marks = index, nil
+	o.forgetSizes(t.Log().Compacted().Index)
 	o.lastError, o.retryAt = "", 0
 	if e.Synced.Err != nil {
 		o.lastError = proto.ErrorText(e.Synced.Err)

@@ -115,7 +115,6 @@ func (o *Owner) Resume(t *part.Turn, found Recovered) {
 	}
 	if isDurable {
 		o.restore = restore{isPartial: found.IsPartial, beganOld: found.IsOld}
-		o.sizes.After = found.Applied
 		o.ResumeAt(min(found.Applied, max(t.Log().Compacted().Index, t.Snapshot().Index)))
 	}
 }

@@ -26,6 +26,8 @@ type EntriesApplied struct {
 	Done  bool // the whole task is applied
 
 	Repeats []proto.Index // commands of sessions that were not executed, and that no earlier event has listed
+
+	HasSessions bool // one was ever opened
 }
 
 func (*EntriesApplied) IsEvent() {}

@@ -82,6 +82,9 @@ func New() *Table {
 	return &Table{sessions: map[uint64]*list.Element{}, order: list.New()}
 }
 
+// WasUsed reports whether a session was ever opened.
+func (t *Table) WasUsed() bool { return t.opened > 0 }
+
 // ReplyBytes returns the total size of the kept replies.
 func (t *Table) ReplyBytes() uint64 { return t.replyBytes }
 

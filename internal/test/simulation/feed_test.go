@@ -185,7 +185,9 @@ func (n *node) mayFailReader(err error) bool {
 // checkCommands requires that a piece has exactly the commands that state machines have executed among its entries.
 func (n *node) checkCommands(from proto.Index, piece replica.Piece) {
 	last := proto.LastIndex(piece.Entries)
-	if piece.Entries.First() != from {
+	if first := piece.Entries.First(); first > from && n.missesNothing(from, first-1) {
+		n.world.Count("readers that went on behind a snapshot")
+	} else if first != from {
 		n.judge.Failf("a feed never skips", "%s is asked for entry %d, and gives %d to %d", n.id, from, piece.Entries.First(), last)
 		return
 	}
@@ -204,6 +206,12 @@ func (n *node) checkCommands(from proto.Index, piece replica.Piece) {
 			n.world.Count("repeats from before a restart that a feed left out")
 		}
 	}
+}
+
+// missesNothing reports whether state machines have got nothing from some entries of one history: no command, and no backup.
+func (n *node) missesNothing(first, last proto.Index) bool {
+	const restoreGap = 1 << 20
+	return last-first < restoreGap/2 && len(n.oracle.Before(uint64(last+1))) == len(n.oracle.Before(uint64(first)))
 }
 
 // checkGap requires a reason for ErrCompacted. The entry is gone, or this process has not applied it, and it was not retained.

@@ -68,7 +68,7 @@ var requiredRareEvents = []string{
 	"restores that met a read error", "recoveries cut short", "nodes stopped over their damage",
 	"nodes stopped before a backup was staged", "restores refused amid an update", "wrong states that an operator accepted",
 	"ids that came back as the other kind", "retentions lost to a rescue",
-	"repeats from before a restart that a feed left out", "readers that met sessions from before a restart",
+	"repeats from before a restart that a feed left out", "readers that went on behind a snapshot",
 	"first starts after a recovery that failed", "recoveries that did without their snapshots", "recoveries that needed their snapshots back",
 	"tagged names of sessions checked", "changes around a diverged only voter",
 }

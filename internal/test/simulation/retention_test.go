@@ -44,7 +44,7 @@ func (n *node) retain(from proto.Index, done func(error)) {
 	n.world.Log(sim.Line{Kind: "ask to retain", Node: n.number, Peer: -1, Text: fmt.Sprint(n.name, "from entry ", from)})
 	if was := n.promised(); from == 0 || was == 0 {
 		n.retainedFrom = 0
-	} else if from > n.driver.Compacted().Index { // otherwise it is refused, and changes nothing
+	} else if compacted := n.driver.Compacted().Index; from > compacted || n.missesNothing(from, compacted) { // otherwise it is refused, and changes nothing
 		n.retainedFrom, n.leastAsked = max(was, from), min(n.leastAsked, from)
 	}
 	n.call(0, func(ctx context.Context, r *replica.Replica) {
@@ -91,6 +91,9 @@ func (n *node) noteOffer(chunk *proto.InstallSnapshot) {
 func (n *node) checkRetention() {
 	from, c := n.promised(), n.driver
 	if from == 0 || n.leastAsked > c.Compacted().Index {
+		return
+	}
+	if s := c.Status(n.clock.Now()); s.RetainedFrom == from && !s.RetentionLost && from <= c.Compacted().Index && n.missesNothing(from, c.Compacted().Index) {
 		return
 	}
 	n.retainedFrom = 0

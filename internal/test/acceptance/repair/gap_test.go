@@ -196,7 +196,7 @@ func TestLostSessionsDecideNoCommand(t *testing.T) {
 					require.NoError(t, err)
 				}
 				machine, had := c.DurableMachine("a"), c.Applied("a")
-				c.Stop("a")
+				c.Kill("a")
 				if !isSynced {
 					machine.Crash()
 				}

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/test/fixture"
 )
 
@@ -224,10 +225,12 @@ func TestFeedAfterARestartFindsTheRepeatsBeforeTheSnapshot(t *testing.T) {
 	}
 }
 
-// Nothing tells which of the trailing entries were repeats, unless they are plain commands.
+// Without the record of its repeats, as in a log of version 0.4.0, nothing tells which of the trailing entries were executed, unless they
+// are plain commands.
 //
 // Scenario Y1.
 func TestFeedGuessesNoRepeatAfterARestart(t *testing.T) {
+	fixture.PlainOnly(t, "it changes the hard state in the storage of a node")
 	trailing := func(c *raft.Config) { c.TrailingEntries = 10 }
 	inFeedCluster(t, 1, fixture.Options{Configure: trailing}, func(t *testing.T, c *fixture.Cluster) {
 		proposeTwice(c, 20)
@@ -235,7 +238,15 @@ func TestFeedGuessesNoRepeatAfterARestart(t *testing.T) {
 		c.TakeSnapshot("a")
 		s := c.Status("a")
 		requireFeed(c, "a", s.FirstIndex, 7)
-		c.Restart("a")
+		c.Kill("a")
+		stored, err := c.Disk("a").Load()
+		require.NoError(t, err)
+		var learned proto.Learned
+		require.NoError(t, learned.Unmarshal(stored.HardState.Learned))
+		learned.Retention = proto.Retention{}
+		stored.HardState.Learned = learned.Marshal()
+		require.NoError(t, c.Disk("a").Save(raft.SaveBatch{HardState: &stored.HardState, Commit: stored.Commit}))
+		c.Start("a")
 		c.Leader()
 		seen, err := readFeed(c, "a", s.FirstIndex)
 		require.ErrorIs(t, err, raft.ErrCompacted)
