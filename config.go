@@ -61,9 +61,10 @@ type Config struct {
 	Admit func(ctx context.Context, request JoinRequest) error
 
 	// RemoveDeadAfter makes a leader remove members that have not answered it for this long, and at least an election
-	// timeout. 0 means never, and you call [Node.ReplaceMember] or [Node.RemoveMember] yourself. The number of voters
-	// never falls: a dead voter is removed only together with the promotion of another member. While a voter is silent,
-	// promotions wait for up to this time. A learner that has never answered stays.
+	// timeout. 0 means never, and you call [Node.ReplaceMember] or [Node.RemoveMember] yourself. A dead voter is removed
+	// only in return for a promotion: together with it, or afterwards if that has made the number of voters even. So the
+	// number never falls below what it was before that promotion. While a voter is silent, promotions wait for up to
+	// this time. A learner that has never answered stays.
 	RemoveDeadAfter time.Duration
 
 	// Priority and Metadata are this node's values for the fields of [Member]. If they are set, the node has the leader

@@ -10,8 +10,8 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// A leader removes members that have been silent for Config.RemoveDeadAfter. It removes a voter only together with
-// the promotion of another, so the number of voters never falls.
+// A leader removes members that have been silent for Config.RemoveDeadAfter. Each removal of a voter is paid for by a
+// promotion: one in the same change, or an earlier one that has left a surplus.
 
 // isDead reports whether a member has not answered this leader for RemoveDeadAfter. Time in which this process was
 // paused does not count.
@@ -34,10 +34,29 @@ func (m *Members) deadMembers(t *part.Turn) (dead []proto.NodeID) {
 	return dead
 }
 
-func (m *Members) removeDeadLearner(f Facts) {
+// removeDead removes a dead member that needs no successor. It precedes the promotions, because a swap would keep a surplus for good.
+func (m *Members) removeDead(f Facts) {
+	dead := m.deadMembers(f.Turn)
+	if i := slices.IndexFunc(dead, f.HoldsVote); i >= 0 && hasSurplus(f.Configuration()) {
+		_ = m.tryRemoval(f, ChangeRequested{}, f.Follower(dead[i]))
+	}
 	if i := slices.IndexFunc(f.Followers, func(p *part.Follower) bool { return m.isDead(f.Turn, p) && !f.HoldsVote(p.ID()) }); i >= 0 {
 		_ = m.tryRemoval(f, ChangeRequested{}, f.Followers[i])
 	}
+}
+
+// hasSurplus reports whether a data member has got its vote since the last removal, and the number of voters is even. That is how
+// it looks when a successor has come early. A dead voter then costs a failure that the cluster could bear without it.
+// An odd number may be meant as the cluster's new size, so it stays.
+func hasSurplus(c proto.Configuration) bool {
+	voters, hasGrown := 0, false
+	for _, one := range slices.Concat(c.Members, c.Vacancies) {
+		if s := c.Slot(one.ID); s.HoldsVote() {
+			voters++
+			hasGrown = hasGrown || c.Votes(s.ID) && !s.Witness && s.Generation > c.LastRemoval
+		}
+	}
+	return hasGrown && voters%2 == 0 && voters > 2
 }
 
 // promoteOrSwap promotes a learner that has caught up, and removes a dead voter in the same change. It picks the

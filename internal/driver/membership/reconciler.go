@@ -33,10 +33,10 @@ func (m *Members) reconcile(f Facts) {
 	for i := range m.searches {
 		m.advanceSearch(f, &m.searches[i])
 	}
+	m.removeDead(f)
 	for i := 0; i < len(m.catchUps) && m.decided.Next == nil; i++ {
 		m.advanceCatchUp(f, &m.catchUps[i])
 	}
-	m.removeDeadLearner(f)
 	m.awaitBlankMembers(f)
 	m.reconcileSessionNames(f.Turn)
 }

@@ -123,3 +123,54 @@ func TestDeadMemberWithConsentBlocksNoSwap(t *testing.T) {
 		c.Eventually(5*time.Minute, "both swaps", func() bool { return c.Roles("a") == "a:voter c:voter e:voter f:voter " })
 	})
 }
+
+// Each new machine votes before the old one ends. The next one starts after the removal of that, or while it is only silent.
+func TestDeadVoterIsRemovedAfterItsSuccessorHasCome(t *testing.T) {
+	t.Parallel()
+	for _, pause := range []time.Duration{2 * deadAfter, 4 * electionTimeout} {
+		synctest.Test(t, func(t *testing.T) {
+			c := fixture.StartCluster(t, 3, fixture.Options{Configure: removingDead})
+			for _, pair := range [][2]raft.NodeID{{"d", "a"}, {"e", "b"}, {"f", "c"}} {
+				c.Join(pair[0])
+				require.NoError(t, c.Node(pair[1]).EnsureMember(t.Context(), fixture.Member(pair[0])))
+				c.Kill(pair[1])
+				time.Sleep(pause)
+			}
+			time.Sleep(2 * deadAfter)
+			require.Equal(t, "d:voter e:voter f:voter ", c.Roles("f"))
+			c.Kill("d")
+			c.Propose(c.Leader(), "one failure is to spare")
+			time.Sleep(2 * deadAfter)
+			require.Equal(t, "d:voter e:voter f:voter ", c.Roles("f"))
+		})
+	}
+}
+
+func TestClusterKeepsTheSizeThatItWasGiven(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		initial      int
+		dead, added  []raft.NodeID
+		wantedVoters int
+	}{
+		"even from the start": {4, nil, nil, 4},
+		"even after a swap":   {4, []raft.NodeID{"d"}, []raft.NodeID{"e"}, 4},
+		"grown to three":      {1, nil, []raft.NodeID{"b", "c"}, 3},
+		"grown to five":       {3, nil, []raft.NodeID{"d", "e"}, 5},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := fixture.StartCluster(t, test.initial, fixture.Options{Configure: removingDead})
+				c.MakeLeader("a")
+				c.Kill(test.dead...)
+				for _, id := range test.added {
+					c.Join(id)
+					require.NoError(t, c.Node("a").EnsureMember(t.Context(), fixture.Member(id)))
+				}
+				c.Kill("b")
+				time.Sleep(2 * deadAfter)
+				require.Equal(t, test.wantedVoters, strings.Count(c.Roles("a"), ":voter"))
+			})
+		})
+	}
+}
