@@ -12,7 +12,7 @@ import (
 
 // admitMember answers a node that asks to join, see [joinCluster]. A follower relays the request to the leader,
 // unless it comes from another follower. The leader calls Config.Admit for anything that the log does not grant
-// already. It then runs [ensureMember], which adds the node, or replaces the disk of a wiped member.
+// already. It then runs [changeMember], which adds the node, or replaces the disk of a wiped member.
 type admitMember struct {
 	request *proto.ForwardRequest
 	state   admitState
@@ -173,7 +173,7 @@ func (p *admitMember) ensure(m *StepContext) Action {
 	if p.joiner.IsReturning { // its other fields are whatever the log says by then
 		wanted = proto.Member{ID: wanted.ID, Address: wanted.Address, Role: wanted.Role}
 	}
-	p.state, p.delegate = admitEnsuring, &ensureMember{member: wanted, consent: &p.consent}
+	p.state, p.delegate = admitEnsuring, &changeMember{member: wanted, consent: &p.consent}
 	m.Result = ActionResult{}
 	return p.stepDelegate(m)
 }
@@ -182,8 +182,8 @@ func (p *admitMember) ensure(m *StepContext) Action {
 // even if the node's call has timed out. Otherwise a slow Admit would be asked again and again.
 func (p *admitMember) stepDelegate(m *StepContext) Action {
 	next := p.delegate.Step(m)
-	if e, ok := p.delegate.(*ensureMember); ok {
-		m.IsLasting = e.state != ensureAwaitingRole
+	if e, ok := p.delegate.(*changeMember); ok {
+		m.IsLasting = e.state != changeAwaitingRole
 	}
 	return next
 }

@@ -21,13 +21,13 @@ func ForMemberCall(kind proto.ForwardKind, c proto.MemberCall) Procedure {
 	case proto.ForwardTransfer:
 		return &transferLeadership{to: c.Changes[0].Member.ID}
 	case proto.ForwardAddVoter:
-		return &addMember{member: proto.MergeMember(c.Changes[0].Member, proto.Member{Role: proto.Voter})}
+		return &changeMember{member: withRole(c.Changes[0].Member, proto.Voter), fallback: proto.FallbackRemove}
 	case proto.ForwardAddLearner:
-		return &addMember{member: proto.MergeMember(c.Changes[0].Member, proto.Member{Role: proto.Learner})}
+		return &changeMember{member: withRole(c.Changes[0].Member, proto.Learner), fallback: proto.FallbackRemove}
 	case proto.ForwardEnsureMember:
-		return &ensureMember{member: c.Changes[0].Member, overruledAfter: c.Expected}
+		return &changeMember{member: c.Changes[0].Member, overruledAfter: c.Expected}
 	case proto.ForwardReplaceMember:
-		return &replaceMember{member: c.Changes[0].Member, old: c.Changes[1].Member.ID, overruledAfter: c.Expected}
+		return &changeMember{member: withRole(c.Changes[0].Member, 0), replaced: &c.Changes[1].Member, fallback: proto.FallbackRemove, overruledAfter: c.Expected}
 	}
 	return &OneAction{Begin: func(m *StepContext) Action {
 		if i := slices.IndexFunc(c.Changes, func(change proto.MemberChange) bool { return change.Kind >= proto.ChangeVacate }); i >= 0 {
@@ -35,6 +35,11 @@ func ForMemberCall(kind proto.ForwardKind, c proto.MemberCall) Procedure {
 		}
 		return m.change(membership.ChangeRequested{Expected: c.Expected, Changes: c.Changes})
 	}}
+}
+
+func withRole(m proto.Member, role proto.MemberRole) proto.Member {
+	m.Role = role
+	return m
 }
 
 // transferLeadership is TransferLeadership on the leader.

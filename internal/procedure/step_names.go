@@ -2,7 +2,6 @@ package procedure
 
 import (
 	"fmt"
-	"slices"
 
 	proto "github.com/raft/raft/internal/proto"
 )
@@ -12,8 +11,9 @@ import (
 
 // The steps for which the simulation prepares a special situation.
 var (
-	StepUpdatesMember   = fmt.Sprint("ensuring ", ensureUpdating)
-	StepMovesMemberBack = fmt.Sprint("ensuring ", ensureRevertingAddress)
+	StepUpdatesMember   = fmt.Sprint("ensuring ", changeUpdating)
+	StepMovesMemberBack = fmt.Sprint("ensuring ", changeRevertingAddress)
+	StepSwapsLearner    = fmt.Sprint("swapping ", changeUpdating)
 	StepMovesFiles      = fmt.Sprint("replacing ", replaceMovingFiles)
 	StepWaitsToBeAdded  = fmt.Sprint("returning ", rejoinAwaitingAddition)
 	StepSyncsReturn     = fmt.Sprint("returning ", rejoinAwaitingDurable)
@@ -28,12 +28,15 @@ func StepOf(p Procedure) string {
 		return StepOf(p.chosen)
 	case *forwardedMemberCall:
 		return StepOf(p.chosen)
-	case *addMember:
-		return fmt.Sprint("adding ", p.state)
-	case *ensureMember:
-		return fmt.Sprint("ensuring ", p.state)
-	case *replaceMember:
-		return fmt.Sprint("swapping ", p.state)
+	case *changeMember:
+		switch {
+		case p.insists():
+			return fmt.Sprint("ensuring ", p.state)
+		case p.isAddition():
+			return fmt.Sprint("adding ", p.state)
+		default:
+			return fmt.Sprint("swapping ", p.state)
+		}
 	case *forwardCall:
 		return fmt.Sprint("forwarding ", p.state)
 	case *forwardCommands:
@@ -49,7 +52,7 @@ func StepOf(p Procedure) string {
 	case *joinCluster:
 		return fmt.Sprint("joining ", proto.BoolToUint(p.asked != ""))
 	case *admitMember:
-		if _, ok := p.delegate.(*ensureMember); ok {
+		if _, ok := p.delegate.(*changeMember); ok {
 			return StepOf(p.delegate)
 		}
 		return fmt.Sprint("admitting ", p.state)
@@ -69,15 +72,18 @@ func IsEnsureMember(p Procedure) bool {
 
 // AllSteps returns the steps at which procedures wait.
 func AllSteps() (steps []string) {
-	add := func(name string, first, last uint8, except ...uint8) {
+	add := func(name string, first, last uint8) {
 		for state := first; state <= last; state++ {
-			if !slices.Contains(except, state) {
-				steps = append(steps, fmt.Sprint(name, " ", state))
-			}
+			steps = append(steps, fmt.Sprint(name, " ", state))
 		}
 	}
-	add("adding", uint8(addProposing), uint8(addWithdrawing))
-	add("ensuring", uint8(ensureAdding), uint8(ensureAwaitingRole))
+	addEach := func(name string, states ...changeState) {
+		for _, state := range states {
+			add(name, uint8(state), uint8(state))
+		}
+	}
+	addEach("adding", changeAdding, changeUpdating, changeCheckingIncarnation, changeAwaitingRole, changeWithdrawing)
+	add("ensuring", uint8(changeAdding), uint8(changeAwaitingRole))
 	add("forwarding", uint8(forwardCalling), uint8(forwardAwaitingApply))
 	add("admitting", uint8(admitRelaying), uint8(admitEnsuring))
 	add("joining", 0, 1)
@@ -85,6 +91,6 @@ func AllSteps() (steps []string) {
 	add("offering", uint8(requestPausing), uint8(requestAskingLeader))
 	add("replacing", uint8(replaceClosing), uint8(replaceOpening))
 	add("returning", uint8(rejoinAsking), uint8(rejoinDiscardingTicket))
-	add("swapping", uint8(swapProposing), uint8(swapAwaiting))
+	addEach("swapping", changeAdding, changeUpdating, changeAwaitingRole)
 	return steps
 }

@@ -72,6 +72,8 @@ func (s *simulation) runScenario(random *rand.Rand) {
 		count := o.counting("voters added")
 		p := procedure.ForMemberCall(proto.ForwardAddVoter, proto.NewMemberCall(absent))
 		o.leader.runProcedure(p, 0, func(_ proto.Result, err error) { count(0, err) })
+	case s.settings.targetStep == procedure.StepSwapsLearner && len(o.configuration().Members) == len(o.configuration().Incoming):
+		o.add(proto.ForwardAddLearner, "learners added")
 	case name == "swapping":
 		o.replace()
 	case name == "adding" && random.IntN(2) == 0:
