@@ -109,8 +109,8 @@ func (m *Members) intentOutcome(t *part.Turn, w intentWait) (isOver bool, err er
 		return true, cmp.Or(w.failure, RemovedError(w.ID))
 	case proto.Votes(role) && !proto.Votes(s.Intended().Role):
 		return true, cmp.Or(w.failure, DemotedError(w.ID))
-	case s.IsVacant && t.Now >= max(w.since, m.searchOf(w.ID).since)+queryTimeouts*t.ElectionTimeout():
-		return true, silentNewcomer(t, w.ID, m.searchOf(w.ID).lastError)
+	case s.IsVacant && t.Now >= max(w.since, m.queryOf(w.ID).began)+queryTimeouts*t.ElectionTimeout():
+		return true, silentNewcomer(t, w.ID, m.queryOf(w.ID).lastError)
 	default:
 		return false, nil
 	}

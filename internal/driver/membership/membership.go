@@ -141,7 +141,7 @@ func (m *Members) AddNeed(t *part.Turn, n *part.Need) {
 	if m.hold.isHolding {
 		n.WakeAt(m.hold.at + t.ElectionTimeout())
 	}
-	n.NeedsFollowers = n.NeedsFollowers || m.HasCallers() || len(m.catchUps)+len(m.searches) > 0
+	n.NeedsFollowers = n.NeedsFollowers || m.HasCallers() || len(m.catchUps)+len(m.slotQueries) > 0
 	for _, p := range t.Followers {
 		if p.IsLeftOut && m.settings.RemoveDeadAfter > 0 {
 			n.WakeIfLater(m.deadAt(t, p))

@@ -14,17 +14,18 @@ import (
 // Before a leader adds a node, it asks which incarnation the node has, so that the configuration that adds a member names
 // its incarnation. The question is a pre-vote request addressed to WhichIncarnation.
 
-// query is a change that waits until the members that it adds have named their incarnations.
+// query asks nodes until they have named their incarnations.
 type query struct {
-	ChangeRequested
-	purpose      QueryPurpose
-	number       proto.Index                  // of the question
-	began        time.Duration                // when the first question was sent
-	since        time.Duration                // when the present one was first sent
-	incarnations map[proto.NodeID]incarnation // zero: no answer yet
-	askAt        time.Duration                // when the question is repeated
-	lastError    string                       // why the last question had no answer
-	isRefused    bool                         // that was a refusal, so the node runs
+	ChangeRequested // that adds them; of a slot, it names only the id
+	purpose         QueryPurpose
+	generation      proto.Index                  // of that slot
+	number          proto.Index                  // of the question
+	began           time.Duration                // when the first question was sent
+	since           time.Duration                // when the present one was first sent
+	incarnations    map[proto.NodeID]incarnation // zero: no answer yet
+	askAt           time.Duration                // when the question is repeated
+	lastError       string                       // why the last question had no answer
+	isRefused       bool                         // that was a refusal, so the node runs
 }
 
 // incarnation is what a node answers.
@@ -40,6 +41,7 @@ const (
 	forChange      QueryPurpose = iota // the change is made
 	ForIncarnation                     // the caller gets the incarnation
 	ForFirstAnswer                     // the same, or 0 once a question to that address has failed
+	forSlot                            // the log is to name it, for a vacancy or for a member that was added before it ran
 )
 
 // IncarnationRequested asks which incarnation answers for an id at an address.
@@ -96,7 +98,11 @@ func (m *Members) Ask(t *part.Turn, e IncarnationRequested) {
 		t.End(e.Done, 0, t.NotLeader())
 		return
 	}
-	m.startQuery(t, ChangeRequested{Changes: []proto.MemberChange{{Kind: proto.ChangeAdd, Member: e.Member}}, Done: e.Done}, e.Purpose)
+	m.startQuery(t, adding(e.Member, e.Done), e.Purpose)
+}
+
+func adding(m proto.Member, done part.Done) ChangeRequested {
+	return ChangeRequested{Changes: []proto.MemberChange{{Kind: proto.ChangeAdd, Member: m}}, Done: done}
 }
 
 // startQuery starts to ask the members that a change adds for their incarnations.
@@ -105,16 +111,16 @@ func (m *Members) startQuery(t *part.Turn, e ChangeRequested, purpose QueryPurpo
 		t.End(e.Done, 0, fmt.Errorf("%w: %d other calls are already waiting for new members", proto.ErrChangeInProgress, MaxQueuedChanges))
 		return
 	}
-	q := &query{ChangeRequested: e, purpose: purpose, began: t.Now}
+	q := m.renew(t, &query{ChangeRequested: e, purpose: purpose, began: t.Now})
 	m.queries, m.revision = append(m.queries, q), m.revision+1
-	m.restartQuery(t, q)
+	q.send(t, q.missing(), 0)
 }
 
-// restartQuery sends a new question to all newcomers.
-func (m *Members) restartQuery(t *part.Turn, q *query) {
+// renew gives a query a new question, and forgets the answers.
+func (m *Members) renew(t *part.Turn, q *query) *query {
 	m.asked++
 	q.number, q.since, q.incarnations = m.asked, t.Now, q.newcomers()
-	q.send(t)
+	return q
 }
 
 // endQuery forgets a query, and with it the addresses of its newcomers.
@@ -127,20 +133,15 @@ func (q *query) missing() []proto.NodeID {
 	return slices.DeleteFunc(proto.SortedKeys(q.incarnations), func(id proto.NodeID) bool { return q.incarnations[id].number > 0 })
 }
 
-// send sends the present question to those.
-func (q *query) send(t *part.Turn) {
+// send sends the present question. vacancy is the generation of the one that the node is to fill, or 0.
+func (q *query) send(t *part.Turn, to []proto.NodeID, vacancy proto.Index) {
 	q.askAt = t.Now + t.HeartbeatInterval()
-	for _, id := range q.missing() {
-		ask(t, id, q.number, 0)
+	for _, id := range to {
+		t.Ask(id, &proto.VoteRequest{
+			Header: t.Header(id, proto.WhichIncarnation), Term: t.Term() + 1, PreVote: true, LastLogIndex: q.number, Added: vacancy,
+			Address: t.Settings().Address, Cluster: t.Settings().Cluster, Members: new(t.MemberIncarnations()), KnowsWitnesses: true,
+		}, 0)
 	}
-}
-
-// ask sends a question. vacancy is the generation of the one that the node is to fill, or 0.
-func ask(t *part.Turn, id proto.NodeID, number, vacancy proto.Index) {
-	t.Ask(id, &proto.VoteRequest{
-		Header: t.Header(id, proto.WhichIncarnation), Term: t.Term() + 1, PreVote: true, LastLogIndex: number, Added: vacancy,
-		Address: t.Settings().Address, Cluster: t.Settings().Cluster, Members: new(t.MemberIncarnations()), KnowsWitnesses: true,
-	}, 0)
 }
 
 // incarnationIn returns the incarnation that a node has named, or why it cannot be added.
@@ -161,13 +162,19 @@ func incarnationIn(e *core.ResponseReceived) (incarnation, error) {
 // questions do not count, because the node may have lost that incarnation since. logged is its address in the log. Answered reports
 // whether the question has gone there, and not to an address that a caller names.
 func (m *Members) Answered(f Facts, question proto.Index, e *core.ResponseReceived, logged string) (isOfSlot bool) {
-	i := slices.IndexFunc(m.queries, func(q *query) bool { return q.number == question })
+	all := slices.Concat(m.queries, m.slotQueries)
+	i := slices.IndexFunc(all, func(q *query) bool { return q.number == question })
 	if i < 0 {
-		return m.noteFound(question, e)
+		return false
 	}
-	q := m.queries[i]
+	q := all[i]
 	hasMoved := logged != "" && slices.ContainsFunc(q.Changes, func(c proto.MemberChange) bool { return c.Member.ID == e.From && c.Member.Address != logged })
 	switch found, err := incarnationIn(e); {
+	case q.purpose == forSlot: // it never gives up, and only the last answer counts
+		q.incarnations[e.From] = found
+		if err != nil {
+			q.lastError = proto.ErrorText(err)
+		}
 	case errors.Is(err, proto.ErrWrongCluster) && hasMoved && !q.hasTriedAddress(f.Turn):
 		q.lastError, q.isRefused = proto.ErrorText(e.Err), true // another cluster may have its old address
 	case errors.Is(err, proto.ErrInvalidChange):
@@ -184,19 +191,24 @@ func (m *Members) Answered(f Facts, question proto.Index, e *core.ResponseReceiv
 		switch {
 		case len(q.missing()) > 0:
 		case f.Now >= q.since+f.ElectionTimeout():
-			m.restartQuery(f.Turn, q) // the first to answer may have lost their disks since
+			m.renew(f.Turn, q) // the first to answer may have lost their disks since
+			q.send(f.Turn, q.missing(), 0)
 		default:
 			m.endQuery(q)
 			m.changeTo(f, q.ChangeRequested, q.incarnations)
 		}
 	}
-	return false
+	return q.purpose == forSlot
 }
 
 // hasTriedAddress reports whether a question has gone to the address that a query names. A host stays at the address
 // of its other groups until calls have failed there, for up to two election timeouts, and may then try a third one.
 func (q *query) hasTriedAddress(t *part.Turn) bool {
 	return !t.IsHosted || t.Now >= q.began+5*t.ElectionTimeout()
+}
+
+func (q *query) isOverdue(t *part.Turn) bool {
+	return t.Now >= q.began+queryTimeouts*t.ElectionTimeout()
 }
 
 // advanceQueries repeats unanswered questions, and fails the changes that have waited too long. A learner
@@ -208,11 +220,11 @@ func (m *Members) advanceQueries(f Facts) {
 		case q.MayAwaitIncarnation && !q.isRefused && f.Now >= q.began+timeout:
 			m.endQuery(q)
 			m.changeTo(f, q.ChangeRequested, map[proto.NodeID]incarnation{q.missing()[0]: {number: proto.AwaitedIncarnation}})
-		case f.Now >= q.began+queryTimeouts*timeout:
+		case q.isOverdue(f.Turn):
 			m.endQuery(q)
 			f.End(q.Done, 0, silentNewcomer(f.Turn, q.missing()[0], q.lastError))
 		case f.Now >= q.askAt:
-			q.send(f.Turn)
+			q.send(f.Turn, q.missing(), 0)
 		}
 	}
 }
@@ -222,68 +234,46 @@ func silentNewcomer(t *part.Turn, id proto.NodeID, lastError string) error {
 		proto.ErrCannotFollow, id, queryTimeouts*t.ElectionTimeout(), proto.OrUnknown(lastError))
 }
 
-// search asks for the incarnation of a member that awaits its first one, or of a vacancy, until the log names it.
-type search struct {
-	id          proto.NodeID
-	generation  proto.Index
-	number      proto.Index   // of the question
-	since       time.Duration // when this leader began to ask
-	askAt       time.Duration
-	incarnation incarnation // the last answer; zero: there is none
-	lastError   string
+// subject returns the id of a slot's query.
+func (q *query) subject() proto.NodeID { return q.Changes[0].Member.ID }
+
+// queryOf returns the query of a slot, or an empty one.
+func (m *Members) queryOf(id proto.NodeID) *query {
+	if i := slices.IndexFunc(m.slotQueries, func(q *query) bool { return q.subject() == id }); i >= 0 {
+		return m.slotQueries[i]
+	}
+	return new(query)
 }
 
-// searchFor returns the search for a slot: one that is under way, or a new one.
-func (m *Members) searchFor(now time.Duration, s proto.Slot) search {
-	if q := m.searchOf(s.ID); q.id != "" && q.generation == s.Generation {
+// queryFor returns the query of a slot: one that is under way, or a new one.
+func (m *Members) queryFor(t *part.Turn, s proto.Slot) *query {
+	if q := m.queryOf(s.ID); q.generation == s.Generation {
 		return q
 	}
-	m.asked++
-	return search{id: s.ID, generation: s.Generation, number: m.asked, since: now, askAt: now}
+	return m.renew(t, &query{ChangeRequested: adding(proto.Member{ID: s.ID}, nil), purpose: forSlot, generation: s.Generation, began: t.Now})
 }
 
-// searchOf returns the search for an id, or the zero value.
-func (m *Members) searchOf(id proto.NodeID) search {
-	for _, q := range m.searches {
-		if q.id == id {
-			return q
-		}
+// advanceSlot has the incarnation that was found appended to the log, or asks again. A vacancy takes only the one that was admitted.
+func (m *Members) advanceSlot(f Facts, q *query) {
+	c, before := f.Configuration(), m.decided.Next
+	s, found := c.Slot(q.subject()), q.incarnations[q.subject()]
+	e := ChangeRequested{Changes: []proto.MemberChange{{Kind: proto.ChangeIntent, Member: s.Member, Force: true}}}
+	if s.IsVacant {
+		e = Addition(c, s.Member, f.ID(), f.Settings().Address)
 	}
-	return search{}
-}
-
-// noteFound records the answer to a search, and reports whether there is one.
-func (m *Members) noteFound(question proto.Index, e *core.ResponseReceived) bool {
-	i := slices.IndexFunc(m.searches, func(q search) bool { return q.number == question })
-	if i < 0 {
-		return false
-	}
-	var err error
-	if m.searches[i].incarnation, err = incarnationIn(e); err != nil {
-		m.searches[i].lastError = proto.ErrorText(err)
-	}
-	return true
-}
-
-// advanceSearch has the incarnation that was found appended to the log, or asks again. A vacancy takes only the one that was admitted.
-func (m *Members) advanceSearch(f Facts, q *search) {
-	s, found, before := f.Configuration().Slot(q.id), map[proto.NodeID]incarnation{q.id: q.incarnation}, m.decided.Next
 	switch {
-	case q.incarnation.number == 0 || f.ContradictsState():
-	case !s.IsVacant:
-		if err := m.tryChange(f, ChangeRequested{Changes: []proto.MemberChange{{Kind: proto.ChangeIntent, Member: s.Member, Force: true}}}, found); err != nil {
-			q.lastError = proto.ErrorText(err)
-		}
-	case q.incarnation.number != s.Intent.Incarnation:
+	case found.number == 0 || f.ContradictsState():
+	case s.IsVacant && found.number != s.Intent.Incarnation:
 		q.lastError = "its data directory is not the one that was admitted"
 	default:
-		if err := m.tryChange(f, Addition(f.Configuration(), s.Member, f.ID(), f.Settings().Address), found); err != nil {
-			m.endIntentWaits(f.Turn, q.id, err)
-			q.incarnation, q.lastError = incarnation{}, proto.ErrorText(err)
+		if err := m.tryChange(f, e, q.incarnations); err != nil {
+			q.incarnations[s.ID], q.lastError = incarnation{}, proto.ErrorText(err)
+			if s.IsVacant {
+				m.endIntentWaits(f.Turn, s.ID, err)
+			}
 		}
 	}
 	if f.Now >= q.askAt && m.decided.Next == before {
-		q.askAt = f.Now + f.HeartbeatInterval()
-		ask(f.Turn, q.id, q.number, s.Generation*proto.Index(proto.BoolToUint(s.IsVacant)))
+		q.send(f.Turn, []proto.NodeID{s.ID}, s.Generation*proto.Index(proto.BoolToUint(s.IsVacant)))
 	}
 }

@@ -13,10 +13,10 @@ import (
 
 // reconciler is empty unless this node leads.
 type reconciler struct {
-	builtFor proto.Index // the configuration that catchUps and searches belong to
-	catchUps []catchUp
-	searches []search
-	waits    []intentWait
+	builtFor    proto.Index // the configuration that catchUps and slotQueries belong to
+	catchUps    []catchUp
+	slotQueries []*query
+	waits       []intentWait
 }
 
 // RepairConsentTimeouts is for how many election timeouts a leader does not promote a member after consenting to its
@@ -30,8 +30,8 @@ func (m *Members) reconcile(f Facts) {
 	if m.builtFor != f.Configuration().Index {
 		m.loadIntents(f.Turn)
 	}
-	for i := range m.searches {
-		m.advanceSearch(f, &m.searches[i])
+	for _, q := range m.slotQueries {
+		m.advanceSlot(f, q)
 	}
 	m.removeDead(f)
 	for i := 0; i < len(m.catchUps) && m.decided.Next == nil; i++ {
@@ -49,7 +49,7 @@ func (m *Members) loadIntents(t *part.Turn) {
 		s := c.Slot(one.ID)
 		isOwn := s.Generation > c.CopiedAt // otherwise the original waits for the same node
 		if isOwn && (s.Incarnation == proto.AwaitedIncarnation || s.IsVacant && s.Intent.Generation > 0) {
-			r.searches = append(r.searches, m.searchFor(t.Now, s))
+			r.slotQueries = append(r.slotQueries, m.queryFor(t, s))
 		}
 		if s.IsMember() && s.Intent.IsPending() && one.ID != t.ID() {
 			r.catchUps = append(r.catchUps, m.catchUpFor(t, s))

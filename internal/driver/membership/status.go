@@ -18,7 +18,7 @@ func (m *Members) TroubleOf(f Facts, p *part.Follower) string {
 	case p.IsFull && p.LastError() == "":
 		return "its disk is full"
 	case p.Incarnation() == proto.AwaitedIncarnation:
-		return strings.TrimPrefix(m.searchOf(p.ID()).lastError+"; it has not answered since it was added", "; ")
+		return strings.TrimPrefix(m.queryOf(p.ID()).lastError+"; it has not answered since it was added", "; ")
 	case f.LacksCompacted(p) && f.WithholdsState():
 		return "it needs a snapshot, and this node sends none until its state agrees with a majority"
 	case f.LacksCompacted(p) && p.Transfer() == nil:
@@ -40,12 +40,12 @@ type Shortfall struct {
 
 // Shortfall returns these members. Of those that are not missing it names one of each kind.
 func (m *Members) Shortfall(t *part.Turn) (s Shortfall) {
-	for _, q := range m.searches {
-		if t.Configuration().Slot(q.id).IsVacant {
-			s.Vacant = q.id
+	for _, q := range m.slotQueries {
+		if t.Configuration().Slot(q.subject()).IsVacant {
+			s.Vacant = q.subject()
 		}
-		if missesVoter(t, q.id) {
-			s.Missing = append(s.Missing, q.id)
+		if missesVoter(t, q.subject()) {
+			s.Missing = append(s.Missing, q.subject())
 		}
 	}
 	for _, p := range t.Followers {
