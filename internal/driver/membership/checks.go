@@ -32,9 +32,6 @@ func (m *Members) checkedChange(f Facts, e ChangeRequested, incarnations map[pro
 	if err == nil && !slices.ContainsFunc(e.Changes, func(change proto.MemberChange) bool { return change.Force }) {
 		err = cmp.Or(f.CheckWorking(f.Now, next), f.CheckSnapshotsAvailable(f.Now, next), checkReplacement(f, next, e.command))
 	}
-	if err == nil {
-		err = m.checkUnderstood(f.Turn, next)
-	}
 	if err == nil && (incarnations != nil || len(e.newcomers()) == 0) { // otherwise it is not known yet which of them is a witness
 		err = m.checkDataQuorum(f, next)
 	}

@@ -268,7 +268,9 @@ func (m *Members) advanceSlot(f Facts, q *query) {
 	default:
 		if err := m.tryChange(f, e, q.incarnations); err != nil {
 			q.incarnations[s.ID], q.lastError = incarnation{}, proto.ErrorText(err)
-			if s.IsVacant {
+			if hasNoPlace := found.isWitness && (c.Witness() != "" || s.Intent.Replaces != ""); hasNoPlace && q.isOverdue(f.Turn) {
+				m.giveUpSlot(f, s, err)
+			} else if s.IsVacant {
 				m.endIntentWaits(f.Turn, s.ID, err)
 			}
 		}
@@ -276,4 +278,11 @@ func (m *Members) advanceSlot(f Facts, q *query) {
 	if f.Now >= q.askAt && m.decided.Next == before {
 		q.send(f.Turn, []proto.NodeID{s.ID}, s.Generation*proto.Index(proto.BoolToUint(s.IsVacant)))
 	}
+}
+
+// giveUpSlot removes a slot that its node can never take, see [core.State.CheckWitnesses].
+func (m *Members) giveUpSlot(f Facts, s proto.Slot, refusal error) {
+	s.Intent.Fallback = proto.FallbackRemove
+	m.applyFallback(f, s, refusal)
+	f.Warn("remove member that was refused", s.ID, "%s", proto.ErrorText(refusal))
 }

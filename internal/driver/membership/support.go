@@ -97,8 +97,8 @@ func (m *Members) CheckRestoreSupport(t *part.Turn) error {
 	return nil
 }
 
-// CommonKind returns the last kind of entries that all members understand. A leader appends no later kind. A
-// member that has not answered is assumed to understand all but the pieces of a restore and witnesses.
+// CommonKind returns the last kind of entries that all members understand. A member that has not answered
+// is assumed to understand none from the pieces of a restore on.
 func CommonKind(t *part.Turn) proto.EntryKind {
 	common := proto.LastKind
 	for _, p := range t.Followers {
@@ -107,24 +107,6 @@ func CommonKind(t *part.Turn) proto.EntryKind {
 		}
 	}
 	return common
-}
-
-// checkUnderstood returns an error if a change brings in a witness, which a member does not understand.
-func (m *Members) checkUnderstood(t *part.Turn, next proto.Configuration) error {
-	if next.Kind() <= max(t.Configuration().Kind(), CommonKind(t)) {
-		return nil
-	}
-	for _, p := range t.Followers {
-		switch {
-		case !counts(p) || m.supportOf(t, p).kind >= next.Kind():
-		case mayStillSay(t, p):
-			return core.ErrTooEarly
-		default:
-			return fmt.Errorf("%w: %w: member %s has not said that it understands witnesses: start it, or remove it first",
-				proto.ErrInvalidChange, proto.ErrUnsupported, p.ID())
-		}
-	}
-	return nil
 }
 
 // reconcileSessionNames begins the tags of sessions once every member has told this leader that it understands them, and ends them

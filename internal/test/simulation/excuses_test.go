@@ -74,7 +74,6 @@ var (
 // are the one procedure for members (a replica that knows no member),
 // the claims on the log (retained entries), the ledger of the volume (writes at one instant, no early refusal) and the transport (a command on a slow link).
 var (
-	leftIntent     = fault("intent left behind", 0.1, 0.1, "the one procedure for members could end it")
 	missedSurvivor = fault("Create after a recovery", 0, 0.1, "the one procedure for members could let the replica wait to be added")
 )
 
@@ -238,12 +237,6 @@ func (s *simulation) graceOfFlapping() time.Duration {
 	return s.grant(flapping, slices.ContainsFunc(s.nodes, func(n *node) bool { return n.keptAway && n.replica != nil }), 2*recoveryTime)
 }
 
-// graceOfWitnessPlace has an operator do what the refusal of a witness advises.
-func (s *simulation) graceOfWitnessPlace() time.Duration {
-	o := operator{s, s.leader(), s.random}
-	return s.grant(leftIntent, o.leader != nil && o.freeWaitingWitness(), recoveryTime)
-}
-
 // excusesFailedRestore holds if the backup does not fit, or a member has no disk on which it could say that it takes one.
 func (s *simulation) excusesFailedRestore() bool {
 	return s.excuse(shortage, errors.Is(s.restoreErr, proto.ErrDiskFull)) ||
@@ -257,7 +250,6 @@ func (n *node) excusesIntent() bool {
 		return false
 	}
 	return n.excuse(divergedState, slot.Role == proto.Learner && n.driver.IsDiverged()) || // it could not serve, so it gets no vote
-		n.excuse(leftIntent, slot.Intent.Stage == proto.StageMayRepair && n.driver.IsDiverged()) || // it cannot say that it keeps its disk
 		n.excuse(absentVoter, slot.Role == proto.Learner && proto.Votes(slot.Intent.Role) && n.waitsForAbsentVoter())
 }
 

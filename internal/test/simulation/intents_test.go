@@ -75,7 +75,7 @@ func (n *node) hasPendingIntent() bool {
 // awaitIntents requires that every intent is reached.
 func (s *simulation) awaitIntents(stop func() bool) error {
 	areReached := func() bool { return s.leader() != nil && !slices.ContainsFunc(s.nodes, (*node).hasPendingIntent) }
-	if s.await(2*recoveryTime, stop, areReached, s.graceOfRestart, s.graceOfAddresses, s.graceOfWitnessPlace, s.graceOfDamage) {
+	if s.await(2*recoveryTime, stop, areReached, s.graceOfRestart, s.graceOfAddresses, s.graceOfDamage) {
 		return nil
 	}
 	if !s.await(recoveryTime, stop, func() bool { return s.leader() != nil }) {

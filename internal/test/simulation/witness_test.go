@@ -117,23 +117,6 @@ func (o operator) addWitness() {
 	})
 }
 
-// freeWaitingWitness does what the refusal of a witness advises, if a place waits for one: it gives the place up. It reports whether one does.
-func (o operator) freeWaitingWitness() bool {
-	one := o.configuration()
-	isWiped := func(n *node) bool { // it cannot say that it understands witnesses
-		return !n.isWitness && one.Slot(n.id).IsMember() && one.Incarnation(n.id) != proto.AwaitedIncarnation && n.last == 0
-	}
-	for _, n := range o.nodes {
-		switch {
-		case !n.isWitness || one.Witness() == n.id || one.Slot(n.id).ID == "":
-		case one.Witness() != "" || one.Intents[n.id].Replaces != "" || slices.ContainsFunc(o.nodes, isWiped):
-			o.ask(one.Index, []proto.MemberChange{remove(n.id)}, o.counting("places of refused witnesses removed"))
-			return true
-		}
-	}
-	return false
-}
-
 // leaveToWitness cuts data followers off until commits need the witness. They often return just as the leader fails, so that the
 // witness has the longest log. Random faults seldom meet like that.
 func (o operator) leaveToWitness() {

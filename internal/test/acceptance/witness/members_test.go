@@ -189,3 +189,27 @@ func TestLastDataVoterKeepsItsDamagedDisk(t *testing.T) {
 		c.requireWritten("a")
 	})
 }
+
+func TestPlaceOfASecondWitnessIsGivenUp(t *testing.T) {
+	inCluster(t, 2, fixture.Options{Ended: fixture.MayBeRemoved}, func(t *testing.T, c *cluster) {
+		require.NoError(t, c.Node("a").AddLearner(fixture.TimeoutContext(t), fixture.Member("w2")))
+		require.NoError(t, c.Node("a").AddLearner(fixture.TimeoutContext(t), fixture.Member("x")))
+		c.Join("w2")
+		time.Sleep(20 * electionTimeout)
+		require.Equal(t, "a:voter b:voter w:voter x:learner ", c.Roles("a"), "x has not answered, and may be a data member")
+	})
+}
+
+// No leader has heard from d, which would know witnesses like any member.
+func TestWitnessIsAddedBesideASilentLearner(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 2, withWitnesses(fixture.Options{}))
+		c.Join("d")
+		require.NoError(t, c.Node("a").EnsureMember(fixture.TimeoutContext(t), raft.Member{ID: "d", Address: fixture.AddressOf("d"), Role: raft.Learner}))
+		c.Kill("d")
+		c.Restart("a", "b")
+		c.Join("w")
+		require.NoError(t, c.Node("a").EnsureMember(fixture.TimeoutContext(t), fixture.Member("w")))
+	})
+}
