@@ -12,7 +12,7 @@ import (
 // added, or rejoins if the group still lists this host. [Node.EnsureMember] needs no Create on the new host.
 //
 // The error matches [ErrOtherDisk] if a group would begin anew although it has existed: a [DurableStateMachine] holds
-// its state and no other initial member knows the group, or this host has deleted its replica and the others have none.
+// its state and no other initial member knows the group, or this host has deleted its replica and knows no host with one.
 // Such a state is kept until a group with its commands admits the replica.
 //
 // The error matches [ErrOverloaded] at HostConfig.MaxGroups, [ErrConfig] for invalid peers, and [ErrStopped] if the

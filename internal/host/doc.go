@@ -16,6 +16,7 @@
 //   - node_dirs.go: the directories of nodes that lie among the groups by mistake.
 //   - addresses.go: one address for each peer, whatever the groups believe.
 //   - rosters.go: how hosts tell each other of their replicas. roster_findings.go: the second clusters and the poisoned groups that this shows.
+//     holders.go: where they show a group that has moved.
 //     roster_room.go: how much of them a host keeps.
 //   - pulses.go: the links on which idle groups sleep. roll.go: how they send heartbeats to a host that has returned.
 //     disk_watch.go: what they miss of the disk. probes.go: which peers this host can call.

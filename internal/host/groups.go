@@ -13,6 +13,7 @@ import (
 // Create returns the tenant of a group, and starts one unless it is opening or serving. That one asks peers to admit it,
 // or bootstraps the group with them, until it is a member.
 func (h *Host) Create(group proto.GroupID, peers map[proto.NodeID]string) (*Tenant, error) {
+	peers = h.withHolders(group, peers)
 	h.mu.Lock()
 	t, isNew, err := h.create(group, peers)
 	h.mu.Unlock()

@@ -125,7 +125,7 @@ func (t *Tenant) Directory() replica.Directory { return t.directory }
 func (t *Tenant) Configure(s *replica.Settings) {
 	s.Budgets, s.LogCeiling, s.Procedures.SharedAddress = t.host.Budgets, t.logCeiling, t.sharedAddress
 	s.SendNotices, s.SetMembers, s.Driver.Balances = t.host.sendNotices, t.SetMembers, t.host.settings.BalanceLeaders
-	s.ReportLostState = t.recordLostState
+	s.ReportLostState, s.Driver.Holders = t.recordLostState, t.holders
 	s.ReportOlderCopy, s.ReportCluster, s.Invitation, s.PinLog = t.reportOlderCopy, t.noteCluster, t.invitation, t.pinLog
 	s.Core.Group, s.Procedures.Group = t.Group, t.Group
 	s.Core.NeverBootstraps, s.Procedures.ReplacesLostDisk = t.label.exists, t.label.replacesLostDisk

@@ -2,6 +2,7 @@ package peers
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver/part"
@@ -59,9 +60,10 @@ func (p *Peers) NoteLeaderOfLostDisk(t *part.Turn, h proto.Header, address strin
 // inquiryTimeouts is how many election timeouts pass between two inquiries.
 const inquiryTimeouts = 2
 
-// inquire asks for a dismissal in place of a node that asks for no pre-votes, because its log does not name it.
+// inquire asks for a dismissal in place of a node that asks for no pre-votes, because its log does not name it. It also
+// asks the hosts that serve its group and are no voters in its log, because all members that it knows may have left.
 func (p *Peers) inquire(t *part.Turn) {
-	if t.Leader() != "" || !t.MayBeUnwanted() {
+	if t.Leader() != "" || !t.MayBeUnwanted() && len(p.strangers(t)) == 0 {
 		p.inquireAt = 0
 		return
 	}
@@ -69,7 +71,7 @@ func (p *Peers) inquire(t *part.Turn) {
 		return
 	}
 	if p.inquireAt > 0 || t.HasLeaderContact() { // otherwise the inviter is about to send its first heartbeat
-		asked := part.Without(t.Configuration().Incoming, t.ID())
+		asked := append(p.strangers(t), part.Without(t.Configuration().Incoming, t.ID())...)
 		if inviter := t.Inviter(); inviter.ID != "" {
 			p.book.RecordNewLeader(inviter.ID, inviter.Address)
 			asked = append(part.Without(asked, inviter.ID), inviter.ID)
@@ -79,4 +81,12 @@ func (p *Peers) inquire(t *part.Turn) {
 		}
 	}
 	p.inquireAt = t.Now + inquiryTimeouts*t.ElectionTimeout()
+}
+
+// strangers returns those hosts, if this node has been offered a place in a cluster.
+func (p *Peers) strangers(t *part.Turn) []proto.NodeID {
+	if p.settings.Holders == nil || t.Configuration().Index == 0 && t.Inviter().ID == "" {
+		return nil
+	}
+	return slices.DeleteFunc(p.settings.Holders(), t.Configuration().Votes)
 }

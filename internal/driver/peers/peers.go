@@ -36,6 +36,7 @@ type Settings struct {
 	TicketAddresses map[proto.NodeID]string // the addresses in the ticket of a repair
 	StatesAddress   bool                    // its own address is one that others can use
 	SkipsProbes     bool                    // for tests that name each message
+	Holders         func() []proto.NodeID   // the other hosts that serve this group; nil without a host
 }
 
 type (

@@ -22,8 +22,7 @@ import (
 type excuse struct {
 	name    string
 	ceiling shares
-	why     string // no library could do better; or what this one could do, if isFault
-	isFault bool
+	why     string // no library could do better
 }
 
 var excuses []*excuse
@@ -31,12 +30,6 @@ var excuses []*excuse
 func limit(name string, nodes, hosts percent, why string) *excuse {
 	excuses = append(excuses, &excuse{name: name, ceiling: shares{nodes, hosts}, why: why})
 	return excuses[len(excuses)-1]
-}
-
-func fault(name string, nodes, hosts percent, mend string) *excuse {
-	e := limit(name, nodes, hosts, mend)
-	e.isFault = true
-	return e
 }
 
 // Limits of any library.
@@ -56,6 +49,7 @@ var (
 	divergedState   = limit("diverged state", 14, 3, "only an operator knows which state is right")
 	lostDisk        = limit("disk that is not admitted", 3, 0.1, "only an operator knows whether the old disk is gone for good")
 	unprovenState   = limit("state of another history", 0, 0.2, "the state may hold writes that its group lacks")
+	unknownHolder   = limit("group on unknown hosts", 0, 0.1, "to a host that hears of no member, the group looks like one that has ended")
 	ownReplica      = limit("replica of an operator", 0, 1.5, "one that an operator has created or stopped outside its group waits on purpose")
 	shortage        = limit("no space", 9, 35, "what does not fit must be refused, or push out what was only kept for readers")
 	emptyLog        = limit("log with nothing to compact", 0, 2, "it gets shorter only after a commit, and a commit needs further entries")
@@ -68,13 +62,6 @@ var (
 	flapping        = limit("flapping member", 0.1, 0.1, "in a good phase it looks like any other")
 	newSender       = limit("new leader amid a catch-up", 0.1, 0.1, "it may have compacted its log before the catch-up began, or without knowing of it")
 	unknownWitness  = limit("witness not yet known", 0.2, 0.2, "a member whose log ends before the addition of a witness cannot know that its leader is one")
-)
-
-// Faults of this library, each with the mechanism that is to mend it. The page lists some more, which no sweep needs an excuse for. Theirs
-// are the one procedure for members (a replica that knows no member),
-// the claims on the log (retained entries), the ledger of the volume (writes at one instant, no early refusal) and the transport (a command on a slow link).
-var (
-	missedSurvivor = fault("Create after a recovery", 0, 0.1, "the one procedure for members could let the replica wait to be added")
 )
 
 func (e *excuse) event() string { return "excused: " + e.name }
@@ -156,9 +143,13 @@ func (n *node) excusesKeptState(cause error) bool {
 	return n.excuse(unprovenState, isRecovered || n.wasForgotten && !n.hasTombstone)
 }
 
-// excusesRefusedCreate holds if the Peers of a deleted replica lack the survivor of a recovery.
+// excusesRefusedCreate holds if neither the Peers of a deleted replica nor the rosters of its host name a survivor of a recovery.
 func (n *node) excusesRefusedCreate(err error) bool {
-	return n.excuse(missedSurvivor, errors.Is(err, proto.ErrOtherDisk) && n.hasTombstone && len(n.members.recovered) > 0)
+	isNamed := func(other *node) bool {
+		return other != n && other.last > 0 && !other.lost && other.isMember() && n.tenant.Peers()[other.id] != ""
+	}
+	isRefused := errors.Is(err, proto.ErrOtherDisk) && n.hasTombstone && len(n.members.recovered) > 0
+	return n.excuse(unknownHolder, isRefused && !slices.ContainsFunc(n.nodes, isNamed))
 }
 
 // excusesFailedRepair holds if no majority works without the node, no good copy is left, or the cluster of its state is unknown. It never
@@ -334,18 +325,13 @@ func (n *node) excusesSecondSnapshot(sender *node) bool {
 func TestPageOfGuaranteesListsTheExcuses(t *testing.T) {
 	page, err := os.ReadFile("../../../docs/reference/guarantees.md")
 	require.NoError(t, err)
-	for heading, areFaults := range map[string]bool{"Where a promise ends": false, "Known faults": true} {
-		_, section, _ := strings.Cut(string(page), "## "+heading+"\n")
-		section, _, _ = strings.Cut(section, "\n## ")
-		var listed, want []string
-		for _, row := range regexp.MustCompile(`(?m)^\| \*\*(.+?)\*\* \|`).FindAllStringSubmatch(section, -1) {
-			listed = append(listed, strings.ReplaceAll(row[1], "`", ""))
-		}
-		for _, e := range excuses {
-			if e.isFault == areFaults {
-				want = append(want, e.name)
-			}
-		}
-		require.Equal(t, want, listed, heading)
+	_, section, _ := strings.Cut(string(page), "## Where a promise ends\n")
+	var listed, want []string
+	for _, row := range regexp.MustCompile(`(?m)^\| \*\*(.+?)\*\* \|`).FindAllStringSubmatch(section, -1) {
+		listed = append(listed, strings.ReplaceAll(row[1], "`", ""))
 	}
+	for _, e := range excuses {
+		want = append(want, e.name)
+	}
+	require.Equal(t, want, listed)
 }
