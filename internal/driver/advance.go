@@ -86,7 +86,7 @@ func (d *Driver) decide(batches []*CommandBatch) {
 	if d.reads.Advance(d.readFacts()) {
 		d.step(core.RoundRequested{})
 	}
-	d.peers.Advance(t)
+	d.peers.Advance(t, d.holders())
 	d.members.RenewSupport(t)
 	d.advanceComparison()
 	d.reads.FinishResolutions(t)

@@ -74,7 +74,7 @@ type Settings struct {
 	ReturnsAs         proto.MemberRole        // if not 0, it replaces a damaged disk, so the state machine may be ahead of the log
 	StateFromDisk     uint64                  // the incarnation of that disk, if the state machine has kept its state from then
 	HostHasListened   func() bool             // see [core.Conditions]; nil: no host listens for this node
-	Holders           func() []proto.NodeID   // see [peers.Settings]
+	Holders           func() []proto.NodeID   // the other hosts that serve this group; nil without a host
 	AsksToVote        bool                    // the node asks to become a voter
 	StatesAddress     bool                    // its own address is one that others can use
 	RemoveDeadAfter   time.Duration
@@ -101,7 +101,7 @@ func New(c *core.Core, s Settings) *Driver {
 		feed:       feed.New(c.Learned().Retention),
 		comparison: compare.New(compare.Settings{Checksums: s.Checksums, CompareInterval: s.CompareInterval, Version: s.Version, StopOnDivergence: s.StopOnDivergence}),
 	}
-	d.peers = peers.New(&d.turn, peers.Settings{Peers: s.Peers, TicketAddresses: s.TicketAddresses, StatesAddress: s.StatesAddress, SkipsProbes: s.SkipsProbes, Holders: s.Holders})
+	d.peers = peers.New(&d.turn, peers.Settings{Peers: s.Peers, TicketAddresses: s.TicketAddresses, StatesAddress: s.StatesAddress, SkipsProbes: s.SkipsProbes})
 	d.followWitness()
 	d.turn.HoldsCalls = d.standing.IsAboutToServe(d.standingFacts(0))
 	return d

@@ -84,6 +84,13 @@ func (d *Driver) standingFacts(at time.Duration) standing.Facts {
 	return standing.Facts{Turn: t, At: at, LastPulse: d.sleep.LastPulse(t), NewLeader: d.peers.NewLeader(), HasListened: d.hasListened()}
 }
 
+func (d *Driver) holders() []proto.NodeID {
+	if d.settings.Holders == nil || d.turn.Leader() != "" {
+		return nil
+	}
+	return d.settings.Holders()
+}
+
 func (d *Driver) hasListened() bool {
 	return d.settings.HostHasListened != nil && d.core.IsNew() && d.settings.HostHasListened()
 }

@@ -62,8 +62,8 @@ const inquiryTimeouts = 2
 
 // inquire asks for a dismissal in place of a node that asks for no pre-votes, because its log does not name it. It also
 // asks the hosts that serve its group and are no voters in its log, because all members that it knows may have left.
-func (p *Peers) inquire(t *part.Turn) {
-	if t.Leader() != "" || !t.MayBeUnwanted() && len(p.strangers(t)) == 0 {
+func (p *Peers) inquire(t *part.Turn, strangers []proto.NodeID) {
+	if t.Leader() != "" || !t.MayBeUnwanted() && len(strangers) == 0 {
 		p.inquireAt = 0
 		return
 	}
@@ -71,7 +71,7 @@ func (p *Peers) inquire(t *part.Turn) {
 		return
 	}
 	if p.inquireAt > 0 || t.HasLeaderContact() { // otherwise the inviter is about to send its first heartbeat
-		asked := append(p.strangers(t), part.Without(t.Configuration().Incoming, t.ID())...)
+		asked := slices.Concat(strangers, part.Without(t.Configuration().Incoming, t.ID()))
 		if inviter := t.Inviter(); inviter.ID != "" {
 			p.book.RecordNewLeader(inviter.ID, inviter.Address)
 			asked = append(part.Without(asked, inviter.ID), inviter.ID)
@@ -83,10 +83,10 @@ func (p *Peers) inquire(t *part.Turn) {
 	p.inquireAt = t.Now + inquiryTimeouts*t.ElectionTimeout()
 }
 
-// strangers returns those hosts, if this node has been offered a place in a cluster.
-func (p *Peers) strangers(t *part.Turn) []proto.NodeID {
-	if p.settings.Holders == nil || t.Configuration().Index == 0 && t.Inviter().ID == "" {
+// strangersAmong returns those hosts, if this node has been offered a place in a cluster.
+func strangersAmong(t *part.Turn, holders []proto.NodeID) []proto.NodeID {
+	if len(holders) == 0 || t.Configuration().Index == 0 && t.Inviter().ID == "" {
 		return nil
 	}
-	return slices.DeleteFunc(p.settings.Holders(), t.Configuration().Votes)
+	return slices.DeleteFunc(holders, t.Configuration().Votes)
 }

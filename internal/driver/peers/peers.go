@@ -36,7 +36,6 @@ type Settings struct {
 	TicketAddresses map[proto.NodeID]string // the addresses in the ticket of a repair
 	StatesAddress   bool                    // its own address is one that others can use
 	SkipsProbes     bool                    // for tests that name each message
-	Holders         func() []proto.NodeID   // the other hosts that serve this group; nil without a host
 }
 
 type (
@@ -66,11 +65,11 @@ func New(t *part.Turn, s Settings) Peers {
 	return p
 }
 
-// Advance does what is due by time.
-func (p *Peers) Advance(t *part.Turn) {
+// Advance does what is due by time. holders are the other hosts that serve this group, while no leader is known.
+func (p *Peers) Advance(t *part.Turn, holders []proto.NodeID) {
 	p.advanceSurvey(t)
 	p.advanceProbes(t)
-	p.inquire(t)
+	p.inquire(t, strangersAmong(t, holders))
 }
 
 // AddNeed adds what that waits for.
