@@ -137,10 +137,10 @@ func (q *query) missing() []proto.NodeID {
 func (q *query) send(t *part.Turn, to []proto.NodeID, vacancy proto.Index) {
 	q.askAt = t.Now + t.HeartbeatInterval()
 	for _, id := range to {
-		t.Ask(id, &proto.VoteRequest{
-			Header: t.Header(id, proto.WhichIncarnation), Term: t.Term() + 1, PreVote: true, LastLogIndex: q.number, Added: vacancy,
-			Address: t.Settings().Address, Cluster: t.Settings().Cluster, Members: new(t.MemberIncarnations()), KnowsWitnesses: true,
-		}, 0)
+		r := proto.NewIdentify(t.Header(id, proto.WhichIncarnation), t.Term(), t.Settings().Address)
+		r.LastLogIndex, r.Added, r.KnowsWitnesses = q.number, vacancy, true
+		r.Cluster, r.Members = t.Settings().Cluster, new(t.MemberIncarnations())
+		t.Ask(id, r, 0)
 	}
 }
 
