@@ -134,10 +134,13 @@ func (p *joinCluster) call(m *StepContext, a AskPeer) Action {
 	return a
 }
 
-// nextToAsk prefers the leader of a member, because the initial members may be gone.
+// nextToAsk prefers a leader, because the initial members may be gone: that of a member, or after a silence one that has called.
 func (p *joinCluster) nextToAsk(m *StepContext, contacts []proto.NodeID) proto.NodeID {
 	if m.Counts && m.Leader != p.silent && slices.Contains(contacts, m.Leader) {
 		return m.Leader
+	}
+	if p.silent != "" && m.NewLeader != p.silent && slices.Contains(contacts, m.NewLeader) {
+		return m.NewLeader
 	}
 	return p.initialMembers.next(contacts)
 }
