@@ -105,9 +105,21 @@ func (n *node) noteExcess(entries proto.Entries) {
 		n.excessBytes = 0
 	}
 	bytes := entries.Size() + wal.RunOverhead*len(proto.RunsOf(entries))
-	if bytes > 0 && (n.wasBare || entries.First() <= n.bareUpTo || n.hasNothingToCompact() || !hasCommands(entries)) {
+	if fillsWitness := n.fillsEmptyWitness(entries); bytes > 0 && (fillsWitness || n.wasBare || entries.First() <= n.bareUpTo || n.hasNothingToCompact() || !hasCommands(entries)) {
 		n.excessBytes, n.excessUpTo = n.excessBytes+int64(bytes), max(n.excessUpTo, proto.LastIndex(entries))
 	}
+}
+
+// fillsEmptyWitness reports whether entries bring a command to a witness that may forget all earlier ones.
+func (n *node) fillsEmptyWitness(entries proto.Entries) (fills bool) {
+	for e := range entries.All() {
+		n.markedFloor = max(n.markedFloor, proto.FloorIn(e))
+		if isCommand(e) {
+			fills = fills || n.isWitness && n.lastCommand <= n.markedFloor
+			n.lastCommand = e.Index
+		}
+	}
+	return fills
 }
 
 // hasNothingToCompact reports whether all committed entries are compacted, or all that a sync can cover.
@@ -208,9 +220,13 @@ func (n *node) checkNewTenant(t *host.Tenant) {
 
 func hasCommands(entries proto.Entries) bool {
 	for e := range entries.All() {
-		if e.Kind != proto.EntryNoop && !proto.IsConfiguration(e.Kind) {
+		if isCommand(e) {
 			return true
 		}
 	}
 	return false
+}
+
+func isCommand(e proto.LogEntry) bool {
+	return e.Kind != proto.EntryNoop && !proto.IsConfiguration(e.Kind)
 }
