@@ -87,7 +87,7 @@ func TestHostsWithWitnesses(t *testing.T) {
 		s.run("drain c", 0, "c leads no group")
 		s.run("undrain c", 0, "c may lead")
 		s.run("drain b", 0, "b leads no group")
-		require.Equal(t, 2, r.hosts["a"].Status().Leading)
+		s.run("status a", 0, `Leading +2\n`)
 		s.run("backup set", 0, "complete, with 2 groups.*every acknowledged write")
 		s.run("replace-state set -yes", exitFailed, `a witness in 2 groups \(1-2\).*nothing is changed`)
 
