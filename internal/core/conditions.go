@@ -55,8 +55,8 @@ type Limit struct {
 	MayStream bool        // a view of the state could be captured for it soon
 }
 
-// SetConditions replaces the conditions.
-func (c *Core) SetConditions(conditions Conditions) { c.conditions = conditions }
+// Conditions returns them, for the driver to set before a step.
+func (c *Core) Conditions() *Conditions { return &c.conditions }
 
 // SetLimit replaces the limit of a follower.
 func (c *Core) SetLimit(p *Progress, limit Limit) { p.limit = limit }

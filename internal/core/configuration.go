@@ -126,17 +126,29 @@ func (c *Core) rollBack(first proto.Index) {
 // ConfigurationAt returns the configuration that is in force at an entry. A snapshot of that entry
 // contains it (§5.1).
 func (c *State) ConfigurationAt(index proto.Index) proto.Configuration {
-	at := c.configuration
+	return *c.configurationAt(index)
+}
+
+func (c *State) configurationAt(index proto.Index) *proto.Configuration {
+	at := &c.configuration
 	for i := len(c.earlier) - 1; i >= 0 && at.Index > index; i-- {
-		at = c.earlier[i]
+		at = &c.earlier[i]
 	}
 	return at
 }
 
+// SessionNames returns those of the committed configuration.
+func (c *State) SessionNames() proto.SessionNames {
+	return c.configurationAt(c.commitIndex).SessionNames()
+}
+
+// RestoreAt returns what the configuration at an entry says about a restore.
+func (c *State) RestoreAt(index proto.Index) proto.Restore { return c.configurationAt(index).Restore }
+
 // KnowsConfigurationAt reports whether the configuration that is in force at an entry is still
 // known.
 func (c *State) KnowsConfigurationAt(index proto.Index) bool {
-	return c.ConfigurationAt(index).Index <= index
+	return c.configurationAt(index).Index <= index
 }
 
 // hasCommitted reports whether the committed configuration meets a condition, or an earlier one that is still kept.

@@ -34,7 +34,7 @@
 //   - A history is a range of terms. A recovery or a copy of a cluster begins a new one.
 //   - A handover is a transfer of leadership. A [Transfer] is that of a snapshot.
 //
-// A batch of steps is [Core.SetConditions] and any number of [Core.Step], [Core.ReceiveRequest] and [Core.ReceiveResponse].
+// A batch of steps is setting the [Core.Conditions], and any number of [Core.Step], [Core.ReceiveRequest] and [Core.ReceiveResponse].
 // [Core.Finish], [Core.NextWrite] and [Core.Release] end it.
 //
 //   - conditions.go, event.go, dispatch.go: what goes in and what comes out.

@@ -49,6 +49,9 @@ func (c *State) Incoming() *Transfer { return c.incoming }
 // Configuration returns the configuration in force.
 func (c *State) Configuration() proto.Configuration { return c.configuration }
 
+// Restore returns what that says about a restore.
+func (c *State) Restore() proto.Restore { return c.configuration.Restore }
+
 // Reconfigured counts the changes of the configuration in force.
 func (c *State) Reconfigured() uint64 { return c.reconfigured }
 

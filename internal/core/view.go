@@ -27,14 +27,14 @@ type View struct {
 }
 
 // View returns what other layers may know of the core.
-func (c *State) View() View {
-	return View{
-		Role: c.role, Term: c.currentTerm, Leader: c.leader, LeaderIncarnation: c.leaderIncarnation,
-		Header: c.Header(c.leader, c.leaderIncarnation), Configuration: c.configuration, Reconfigured: c.reconfigured,
-		First: c.log.FirstKept(), Last: c.log.Last(), Durable: c.log.Durable(), Commit: c.commitIndex,
-		Terms: c.log.Terms(), Snapshot: c.snapshot.Index, Saving: c.isWriting,
-		KeepsSessions: c.learned.KeepsSessions,
-	}
+func (c *State) View() (v View) {
+	v.Role, v.Term, v.Leader, v.LeaderIncarnation = c.role, c.currentTerm, c.leader, c.leaderIncarnation
+	v.Header = c.Header(c.leader, c.leaderIncarnation)
+	v.Configuration = c.configuration
+	v.Reconfigured, v.Saving, v.KeepsSessions = c.reconfigured, c.isWriting, c.learned.KeepsSessions
+	v.First, v.Last, v.Durable, v.Commit = c.log.FirstKept(), c.log.Last(), c.log.Durable(), c.commitIndex
+	v.Terms, v.Snapshot = c.log.Terms(), c.snapshot.Index
+	return v
 }
 
 // ExplainElection says why a node that does not lead has no leader, if so.

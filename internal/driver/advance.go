@@ -12,16 +12,15 @@ import (
 	"github.com/raft/raft/internal/proto/finding"
 )
 
-// Advance handles the events in order, then the time that has passed, then the batches of proposals, and returns the
+// Advance handles the events in order, then the time that has passed, then the batches of proposals, and sets w to the
 // resulting work. The loop dequeues as many batches as ProposalCapacity allows.
-func (d *Driver) Advance(now time.Duration, events []core.Event, batches []*CommandBatch) Work {
+func (d *Driver) Advance(now time.Duration, events []core.Event, batches []*CommandBatch, w *Work) {
 	d.turn.Now = now
 	d.learn(events)
 	d.decide(batches)
 	d.handOut()
-	w := d.work
+	*w = d.work
 	d.work = Work{}
-	return w
 }
 
 // learn takes in what has happened since the last batch of steps, and judges this node by it.

@@ -110,7 +110,7 @@ func (d *Driver) ProposalCapacity() int {
 		return math.MaxInt
 	case t.Handover() != nil || t.Departure() > 0:
 		return 0 // they wait until another node leads, or this one continues
-	case t.Configuration().Restore.IsUnderWay(), d.members.HoldsCommands():
+	case t.Restore().IsUnderWay(), d.members.HoldsCommands():
 		return 0
 	}
 	return d.settings.MaxUnappliedBytes - d.commands.unfinishedBytes
@@ -160,7 +160,7 @@ func (d *Driver) admit(b *CommandBatch) FailedRun {
 	case !t.Leads():
 		d.leading.Hurry(t)
 		return FailedRun{Err: t.NotLeader(), Body: b.Body}
-	case t.Configuration().Restore.IsUnderWay(): // the batch was dequeued before this node led
+	case t.Restore().IsUnderWay(): // the batch was dequeued before this node led
 		return FailedRun{Err: &proto.NotLeaderError{}}
 	case d.room.MayGrantMore(bytes):
 		d.witness.Follow(t)

@@ -15,7 +15,7 @@ import (
 func (d *Driver) step(event core.Event) {
 	before := d.beginStep()
 	d.core.Step(d.turn.Now, event)
-	d.endStep(&before)
+	d.endStep(before)
 }
 
 // submit passes the decision of a part to the core, and reports whether there is one.
@@ -43,31 +43,31 @@ func (d *Driver) append(bytes int, proposal core.Event) {
 type beforeStep struct {
 	wasLeader bool
 	commit    proto.Index
-	summary   core.Summary // if verify is set
+	summary   *core.Summary // if verify is set
 }
 
 func (d *Driver) beginStep() beforeStep {
 	d.prepareCore()
 	before := beforeStep{wasLeader: d.turn.Leads(), commit: d.core.Commit()}
 	if d.verify {
-		before.summary = d.core.Summary()
+		before.summary = new(d.core.Summary())
 	}
 	return before
 }
 
 // prepareCore tells the core the present preferences, and what the parts have noted.
 func (d *Driver) prepareCore() {
-	d.core.SetConditions(d.conditions())
+	d.setConditions()
 	d.core.TakeNotes(&d.turn.Notes)
 }
 
 // endStep follows what a step has changed, and ends the waits that fail because of it. If verify is set, it checks the
 // invariants.
-func (d *Driver) endStep(before *beforeStep) {
+func (d *Driver) endStep(before beforeStep) {
 	t := &d.turn
 	if d.verify {
 		d.core.CheckInvariants()
-		core.CheckStep(before.summary, d.core)
+		core.CheckStep(*before.summary, d.core)
 	}
 	d.followWitness()
 	d.leading.NoteLeader(t)

@@ -40,7 +40,10 @@ type Driver struct {
 	work      Work
 	spareSave *proto.SaveBatch // for the next work; nil if none was given back
 	spareTask *ApplyTask       // likewise
-	claims    []part.Claim     // likewise, for the next facts
+
+	// The last facts for two parts. Each row of their tables would otherwise get a copy.
+	forState   state.Facts
+	forLeading leading.Facts
 
 	pace       pacing.Pace
 	lag        readiness.Lag

@@ -69,7 +69,7 @@ func TestVoterWithPenaltyLetsARefusedCandidateAskAgain(t *testing.T) {
 			require.Equal(t, proto.RefusalHasLeader, r.askVote(test.from, "b", request).Refusal)
 			require.Equal(t, deadline, b.ElectionDeadline(), "a fit voter keeps its deadline")
 
-			b.SetConditions(core.Conditions{Reluctance: 1})
+			*b.Conditions() = core.Conditions{Reluctance: 1}
 			endWait(b, shortest)
 			b.Step(shortest, core.Tick{})
 			require.Equal(t, proto.Follower, b.Role())

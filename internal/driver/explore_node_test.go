@@ -327,7 +327,7 @@ func (x *explorer) advance(p *process, events []core.Event, batches []*CommandBa
 		if p.driver.core.Role() != proto.Leader {
 			p.now++
 		}
-		p.work = p.driver.Advance(p.now, events, batches)
+		p.driver.Advance(p.now, events, batches, &p.work)
 		if p.work.Save != nil {
 			p.saving = p.work.Save
 		}

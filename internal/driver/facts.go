@@ -61,14 +61,14 @@ func (d *Driver) load() leading.Load {
 	}
 }
 
-func (d *Driver) leadingFacts() leading.Facts {
-	t := &d.turn
-	return leading.Facts{
-		Turn: t, Load: d.load(),
-		IsStuck: d.room.IsStuck(), IsFullAlone: d.room.IsFull() && d.room.IsFullAlone(d.spaceFacts()), IsExhausted: d.room.IsExhausted(),
-		FailsFollower: d.damage.FailsFollower(t), NeedsRepair: d.damage.ToRepair() != nil, ViewObstacle: d.state.Obstacle(t),
-		HasOperation: d.restore.HasCaller(t) || d.members.HasCallers() || d.catchUp.IsUnderWay(t),
-	}
+// leadingFacts is valid until the next call.
+func (d *Driver) leadingFacts() *leading.Facts {
+	t, f := &d.turn, &d.forLeading
+	f.Turn, f.Load = t, d.load()
+	f.IsStuck, f.IsFullAlone, f.IsExhausted = d.room.IsStuck(), d.room.IsFull() && d.room.IsFullAlone(d.spaceFacts()), d.room.IsExhausted()
+	f.FailsFollower, f.NeedsRepair, f.ViewObstacle = d.damage.FailsFollower(t), d.damage.ToRepair() != nil, d.state.Obstacle(t)
+	f.HasOperation = d.restore.HasCaller(t) || d.members.HasCallers() || d.catchUp.IsUnderWay(t)
+	return f
 }
 
 func (d *Driver) memberFacts() membership.Facts {
@@ -95,18 +95,16 @@ func (d *Driver) hasListened() bool {
 	return d.settings.HostHasListened != nil && d.core.IsNew() && d.settings.HostHasListened()
 }
 
-// stateFacts is valid until the next call, which reuses the memory of the claims.
-func (d *Driver) stateFacts() state.Facts {
-	t := &d.turn
-	d.claims = d.catchUp.AddClaims(d.claims[:0], t, d.room.Disk().Share.IsLong)
-	d.claims = d.feed.AddClaims(d.pace.AddClaims(d.claims), t)
-	f := state.Facts{
-		Turn: t, Pressure: d.room.Pressure(t, d.state.Stored(t)), Claims: d.claims,
-		WantsRescue: d.damage.WantsSnapshot(t), RescueIsAwaited: d.damage.IsAwaited(), StreamTo: catchup.NextForView(t),
-		RestoreHasBegun: d.restore.HasBegun(),
-		RepeatsAreSaved: d.feed.AreRepeatsSaved(t) || d.room.WriteWaits(), // that write may wait for the very capture
-	}
+// stateFacts is valid until the next call.
+func (d *Driver) stateFacts() *state.Facts {
+	t, f := &d.turn, &d.forState
+	f.Turn, f.Pressure = t, d.room.Pressure(t, d.state.Stored(t))
+	f.Claims = d.catchUp.AddClaims(f.Claims[:0], t, d.room.Disk().Share.IsLong)
+	f.Claims = d.feed.AddClaims(d.pace.AddClaims(f.Claims), t)
 	f.WantsChecksum, f.ChecksumNeedsView = d.comparison.WantsChecksum(t)
+	f.WantsRescue, f.RescueIsAwaited = d.damage.WantsSnapshot(t), d.damage.IsAwaited()
+	f.StreamTo, f.RestoreHasBegun = catchup.NextForView(t), d.restore.HasBegun()
+	f.RepeatsAreSaved = d.feed.AreRepeatsSaved(t) || d.room.WriteWaits() // that write may wait for the very capture
 	return f
 }
 

@@ -58,7 +58,7 @@ func placed[T any](spare **T, value T) *T {
 func (d *Driver) Shed() {
 	c := &d.commands
 	c.waiting, c.unfinished = core.NilIfEmpty(c.waiting), core.NilIfEmpty(c.unfinished)
-	d.spareSave, d.spareTask, d.claims = nil, nil, nil
+	d.spareSave, d.spareTask, d.forState.Claims = nil, nil, nil
 	d.core.Shed()
 }
 

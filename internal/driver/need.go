@@ -14,7 +14,7 @@ import (
 func (d *Driver) need() part.Need {
 	t, n := &d.turn, part.Need{Now: d.turn.Now, Deadline: core.Never}
 	isDone := t.Finished() == t.Log().Last() && t.Applied == t.Commit()
-	n.IsUnsettled = !isDone || t.Ending() != nil || !t.IsConfigurationFinal() || t.Configuration().Restore.IsUnderWay()
+	n.IsUnsettled = !isDone || t.Ending() != nil || !t.IsConfigurationFinal() || t.Restore().IsUnderWay()
 	n.HasWork = t.IsWriting() || t.Incoming() != nil || t.HoldsVotes() || d.sleep.HasRollCalls()
 	d.pace.AddNeed(&n)
 	d.state.AddNeed(t, &n)

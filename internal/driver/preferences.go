@@ -15,39 +15,31 @@ import (
 
 // All that the driver prefers reaches the core through this file.
 
-// conditions returns the preferences for the next step.
-func (d *Driver) conditions() core.Conditions {
-	t := &d.turn
-	conditions := core.Conditions{
-		Reluctance:   leading.Reluctance(t, d.peers.HasLostMajority()),
-		IsLastResort: d.findings().Bars(finding.Answers),
-		IsPostponed:  t.Allowance.LacksElectionSlot,
-		Ahead:        d.leading.Ahead(t),
-		Strangers:    t.Host.Unasked,
-		HasListened:  d.hasListened(),
-
-		// The leader may have chosen before it knew of a divergence.
-		DeclinesHandover: t.WithholdsState() && t.ServingLeader() != "",
-
-		AsksForSnapshot: d.state.AsksForSnapshot(t),
-
-		AlignsHeartbeats: t.Host.Links != nil, // the leaders of a host share their writes to a socket
-		HoldsJointPhase:  len(t.Followers) > 0 && t.Configuration().IsJoint() && membership.HoldsJointPhase(d.memberFacts()),
-		AnnouncedCommit:  d.pace.Announced(),
-		MaxTransfers:     math.MaxInt,
-		CatchUpRate:      cmp.Or(t.Allowance.SnapshotRate, d.settings.SnapshotRate),
-	}
+// setConditions writes the preferences for the next step in place, because copying them would take longer than most steps.
+func (d *Driver) setConditions() {
+	t, c := &d.turn, d.core.Conditions()
+	c.Obstacle = ""
 	if t.DiskHangs(t.ElectionTimeout()) {
-		conditions.Obstacle = t.DescribeStall()
+		c.Obstacle = t.DescribeStall()
 	}
+	c.Reluctance, c.Ahead = leading.Reluctance(t, d.peers.HasLostMajority()), d.leading.Ahead(t)
+	c.IsLastResort, c.IsPostponed = d.findings().Bars(finding.Answers), t.Allowance.LacksElectionSlot
+	c.DeclinesHandover = t.WithholdsState() && t.ServingLeader() != "" // the leader may have chosen before it knew of a divergence
+	c.AsksForSnapshot = d.state.AsksForSnapshot(t)
+	c.Strangers, c.HasListened = t.Host.Unasked, d.hasListened()
+
+	c.HoldsHandover = false
 	if h := t.Handover(); h != nil && h.IsNamed() {
 		p := t.Follower(h.To())
-		conditions.HoldsHandover = p != nil && p.MayHaveRestarted // its next answer says whether it can serve
+		c.HoldsHandover = p != nil && p.MayHaveRestarted // its next answer says whether it can serve
 	}
+	c.HoldsJointPhase = len(t.Followers) > 0 && t.Configuration().IsJoint() && membership.HoldsJointPhase(d.memberFacts())
+	c.AlignsHeartbeats = t.Host.Links != nil // the leaders of a host share their writes to a socket
+	c.AnnouncedCommit = d.pace.Announced()
+	c.MaxTransfers, c.CatchUpRate = math.MaxInt, cmp.Or(t.Allowance.SnapshotRate, d.settings.SnapshotRate)
 	if t.IsHosted {
-		conditions.MaxTransfers = int(proto.BoolToUint(t.Allowance.MaySend))
+		c.MaxTransfers = int(proto.BoolToUint(t.Allowance.MaySend))
 	}
-	return conditions
 }
 
 // limitFollowers tells the core what it may send to each follower.

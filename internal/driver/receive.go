@@ -37,7 +37,7 @@ func (d *Driver) offer(e *core.RequestReceived) (proto.PeerResponse, error) {
 	t := &d.turn
 	before, wasNew := d.beginStep(), t.IsNew()
 	response, err := d.core.ReceiveRequest(t.Now, e)
-	d.endStep(&before)
+	d.endStep(before)
 	d.recordInviter(standing.InviterIn(t, e.Request, err))
 	if _, isCall := e.Request.(*proto.ForwardRequest); wasNew && isCall && d.leading.HasFirstTurn(t) { // a vote request shows that another has been faster
 		d.step(core.FirstTurnGiven{})
@@ -254,7 +254,7 @@ func (d *Driver) receiveResult(e *core.ResponseReceived) {
 func (d *Driver) report(e *core.ResponseReceived) core.Receipt {
 	before := d.beginStep()
 	receipt := d.core.ReceiveResponse(d.turn.Now, e)
-	d.endStep(&before)
+	d.endStep(before)
 	return receipt
 }
 

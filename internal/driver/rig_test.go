@@ -439,7 +439,8 @@ func (n *rigNode) advance(events []core.Event, batches []*CommandBatch) {
 	if n.driver == nil {
 		return
 	}
-	w := n.driver.Advance(n.rig.now, events, batches)
+	var w Work
+	n.driver.Advance(n.rig.now, events, batches, &w)
 	store.SnapshotsOf(n).SetFingerprint(n.driver.core.Settings().Fingerprint) // it may have just been added to a cluster
 	if n.rig.watch != nil {
 		n.rig.watch(n, events, w)

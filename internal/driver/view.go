@@ -30,13 +30,12 @@ type View struct {
 }
 
 // View returns what other layers may know of the driver.
-func (d *Driver) View() View {
+func (d *Driver) View() (v View) {
 	t := &d.turn
-	v := View{
-		View: t.View(), LeaderAddress: t.ServingAddress(), WatchedTerm: t.WatchedTerm(), CommonKind: membership.CommonKind(t),
-		IsAsleep: t.IsAsleep, Applied: t.Applied, Applying: d.state.IsApplying(), WritingSnapshot: d.state.IsWriting(),
-		Damage: d.damage.ToRepair(), SessionNames: t.ConfigurationAt(t.Commit()).SessionNames(),
-	}
+	v.View = t.View()
+	v.LeaderAddress, v.WatchedTerm, v.CommonKind = t.ServingAddress(), t.WatchedTerm(), membership.CommonKind(t)
+	v.IsAsleep, v.Applied, v.Applying, v.WritingSnapshot = t.IsAsleep, t.Applied, d.state.IsApplying(), d.state.IsWriting()
+	v.Damage, v.SessionNames = d.damage.ToRepair(), t.SessionNames()
 	if t.Settings().Lease > 0 && t.Applied >= t.Commit() && !d.state.IsHidden(t) && !d.findings().Bars(finding.Answers) {
 		v.LeaseEnd = t.LeaseEnd()
 	}

@@ -143,17 +143,16 @@ type dequeued struct {
 }
 
 // advance passes the events and the batches to the driver.
-func (in *dequeued) advance(d *driver.Driver, now time.Duration) driver.Work {
+func (in *dequeued) advance(d *driver.Driver, now time.Duration, w *driver.Work) {
 	commands := make([]*driver.CommandBatch, 0, 8) // on the stack, unless there are more
 	for _, b := range in.batches {
 		commands = append(commands, &b.CommandBatch)
 	}
 	d.NoteWaiting(in.nextBytes)
-	w := d.Advance(now, in.events, commands)
+	d.Advance(now, in.events, commands, w)
 	for _, b := range in.batches {
 		b.publish()
 	}
-	return w
 }
 
 // hasMoreFor reports whether the driver has a use for what dequeue left in the inbox. The loop must

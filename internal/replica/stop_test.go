@@ -90,7 +90,8 @@ func TestReadBecomesSlowAsTheNodeFails(t *testing.T) {
 	g := new(Inbox).newReadGroup(proto.ReadLinearizable)
 	r.Post(&g.Wait)
 	mustTurn(t, r)
-	w := r.driver.Advance(e.clock+reading.Delay, []core.Event{driver.NodeFailed{Err: proto.ErrCorrupt}}, nil)
+	var w driver.Work
+	r.driver.Advance(e.clock+reading.Delay, []core.Event{driver.NodeFailed{Err: proto.ErrCorrupt}}, nil, &w)
 	require.Len(t, w.SlowReadNotifiers, 1)
 	require.ErrorIs(t, r.executeNow(w), proto.ErrCorrupt)
 	r.Stop(proto.ErrCorrupt)

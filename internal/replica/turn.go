@@ -55,7 +55,8 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 		r.share.excusePause(late)
 	}
 	r.receiving.noteEnd(in.events)
-	w := in.advance(d, now)
+	var w driver.Work
+	in.advance(d, now, &w)
 	d.AbandonIfDiverged(r.applier.claimAll, &w)
 	v := d.View()
 	r.lease.publish(v.LeaseEnd, v.Applied) // before anything of this step leaves

@@ -83,7 +83,7 @@ func (c *Comparison) NoteReport(t *part.Turn, p *part.Follower, reported fitness
 // isDue reports whether this node leads and is to begin a comparison.
 func (c *Comparison) isDue(t *part.Turn) bool {
 	return t.Leads() && t.Now >= c.next(t) && (!t.IsAsleep || c.isOwed(t)) && hasStatesToCompare(t) &&
-		t.Handover() == nil && !t.Configuration().Restore.IsUnderWay() && (t.Marked() <= t.Applied || t.Marked() > t.Log().Last())
+		t.Handover() == nil && !t.Restore().IsUnderWay() && (t.Marked() <= t.Applied || t.Marked() > t.Log().Last())
 }
 
 func hasStatesToCompare(t *part.Turn) bool {

@@ -100,7 +100,7 @@ func (c *Comparison) Believe(t *part.Turn) *Record {
 func (c *Comparison) JudgeRestored(t *part.Turn, snapshot proto.EntryID) *Record {
 	r := recordOf(t)
 	switch v := &r.Divergence; {
-	case snapshot == t.Configuration().Restore.To && snapshot.Index > max(v.At, v.AgreedAt):
+	case snapshot == t.Restore().To && snapshot.Index > max(v.At, v.AgreedAt):
 		c.tally.forget(snapshot.Index)
 		if r.SplitAt < snapshot.Index {
 			r.SplitAt = 0

@@ -18,7 +18,7 @@ type offer struct {
 }
 
 // Consider acts on the first reason that applies, is due, and has a successor if it needs one. It returns an event for the core, or nil.
-func (l *Leadership) Consider(f Facts) core.Event {
+func (l *Leadership) Consider(f *Facts) core.Event {
 	if e := l.followOffer(f); e != nil {
 		return e
 	}
@@ -36,7 +36,7 @@ func (l *Leadership) Consider(f Facts) core.Event {
 
 // followOffer takes a handover back whose reason has ended, unless that was urgent or the successor knows of it. It also deals with a
 // successor that has not taken over.
-func (l *Leadership) followOffer(f Facts) core.Event {
+func (l *Leadership) followOffer(f *Facts) core.Event {
 	to, r := l.offered.to, &reasons[l.offered.reason]
 	switch h := f.Handover(); {
 	case to == "":
@@ -83,7 +83,7 @@ func (l *Leadership) MayHandOverForCommand(t *part.Turn) bool {
 
 // noteAttempt begins the pause of every reason that applies. Each attempt holds up commands, so several reasons must not
 // make more attempts than the most urgent one.
-func (l *Leadership) noteAttempt(f Facts) {
+func (l *Leadership) noteAttempt(f *Facts) {
 	for i := range reasons {
 		if r := &reasons[i]; r.fact(l, f) != "" {
 			part.Put(&l.attempts, r.name, f.Now)
@@ -92,7 +92,7 @@ func (l *Leadership) noteAttempt(f Facts) {
 }
 
 // giveUp returns the event that begins a handover or steps down, or nil if there is no successor.
-func (l *Leadership) giveUp(f Facts, row int, fact string) core.Event {
+func (l *Leadership) giveUp(f *Facts, row int, fact string) core.Event {
 	t, r := f.Turn, &reasons[row]
 	if r.accepts == nil {
 		l.noteAttempt(f)
@@ -125,13 +125,13 @@ func (l *Leadership) giveUp(f Facts, row int, fact string) core.Event {
 
 // mayHandOver reports whether this leader may begin a handover of its own accord. It commits an entry first,
 // unless a follower may wait for what it withholds, lacks or cannot read: the commit may depend on that follower.
-func (l *Leadership) mayHandOver(f Facts) bool {
+func (l *Leadership) mayHandOver(f *Facts) bool {
 	return f.CommittedInTerm() || f.WithholdsNeededSnapshot() || f.IsWitness() || f.FailsFollower || unreadableState(l, f) != ""
 }
 
 // AddSleeperNeed wakes a sleeping leader for each reason that applies and may find a successor. One that is awake tries
 // them at each heartbeat.
-func (l *Leadership) AddSleeperNeed(f Facts, n *part.Need) {
+func (l *Leadership) AddSleeperNeed(f *Facts, n *part.Need) {
 	for i := range reasons {
 		r := &reasons[i]
 		isConsidered := func(p *part.Follower) bool { return l.considers(f.Turn, r, p) }

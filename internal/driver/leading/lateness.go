@@ -122,7 +122,7 @@ func (s *service) excusedUntil(t *part.Turn, load Load) (until time.Duration) {
 
 // lateness is the fact of a reason to hand over. Only a standstill counts at once, and other waits once they have added up. A leader
 // on probation has handed over for it before, and that may not have helped. So it stays while the thinnest link would be no faster.
-func lateness(l *Leadership, f Facts) string {
+func lateness(l *Leadership, f *Facts) string {
 	s, timeout := &l.service, f.ElectionTimeout()
 	if s.Age(f.Now) < timeout+s.grace {
 		return ""
@@ -140,7 +140,7 @@ func lateness(l *Leadership, f Facts) string {
 
 // isFaster reports whether this leader is late compared with a follower. Entries that are not committed would need a
 // majority without this node, because its links or its disk may be what holds them up.
-func isFaster(l *Leadership, f Facts, p *part.Follower) bool {
+func isFaster(l *Leadership, f *Facts, p *part.Follower) bool {
 	s, now := &l.service, f.Now
 	if !f.IsHeard(p) || p.Reach == 0 || p.Reach == reach.Never || f.KnownPenalty(p) > fitness.Slow {
 		return false

@@ -12,7 +12,7 @@ import (
 // leadership stays with the last one if all fail.
 
 // obstacle returns what keeps this leader from giving a follower the snapshot that it needs, or "".
-func obstacle(f Facts, p *part.Follower) string {
+func obstacle(f *Facts, p *part.Follower) string {
 	switch sent := p.Transfer(); {
 	case !f.LacksCompacted(p) || p.IsWitness() || !f.MayCatchUp(p.ID()):
 		return ""
@@ -28,7 +28,7 @@ func obstacle(f Facts, p *part.Follower) string {
 }
 
 // noteObstacles records since when each follower has been without its snapshot by the fault of this leader.
-func (l *Leadership) noteObstacles(f Facts) {
+func (l *Leadership) noteObstacles(f *Facts) {
 	for _, p := range f.Followers {
 		if since := l.deprivedSince.Of(p); !f.LacksCompacted(p) {
 			*since = 0
@@ -41,7 +41,7 @@ func (l *Leadership) noteObstacles(f Facts) {
 
 // unreadableState applies once an obstacle has outlasted, or has come again after, the leader's patience. So a view that fails once
 // costs no election.
-func unreadableState(l *Leadership, f Facts) string {
+func unreadableState(l *Leadership, f *Facts) string {
 	return factIf(slices.ContainsFunc(f.Followers, func(p *part.Follower) bool {
 		since := *l.deprivedSince.Of(p)
 		return since > 0 && f.Now >= since+patienceTimeouts*f.ElectionTimeout() && obstacle(f, p) != ""

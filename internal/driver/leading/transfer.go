@@ -128,7 +128,7 @@ func (l *Leadership) Settle(t *part.Turn) core.Event {
 	case isOver && w.Leaves && l.hasNextSuccessor(t, w):
 		w.successor = l.bestSuccessor(t)
 		return core.HandoverRequested{To: w.successor}
-	case isOver && end.MayCampaign && (w.Leaves || t.Configuration().Restore.IsUnderWay()): // it appends nothing
+	case isOver && end.MayCampaign && (w.Leaves || t.Restore().IsUnderWay()): // it appends nothing
 		l.endWait(t, w.inDoubt(end.Reason))
 	case isOver && end.MayCampaign:
 		w.fence, w.end = t.Log().Last()+1, end.Reason

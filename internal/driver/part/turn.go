@@ -139,7 +139,7 @@ func (t *Turn) Finished() proto.Index { return min(t.Applied, t.Log().Durable())
 // restore, which the log must keep. They have not changed the state. The entry is always applied. For a state
 // that lags, the core may have forgotten the configuration, and return a later one.
 func (t *Turn) SnapshotLimit() (index proto.Index, isAmidRestore bool) {
-	if r := t.ConfigurationAt(t.Applied).Restore; r.IsUnderWay() && r.From <= t.Applied {
+	if r := t.RestoreAt(t.Applied); r.IsUnderWay() && r.From <= t.Applied {
 		return r.From, true
 	}
 	return t.Applied, false

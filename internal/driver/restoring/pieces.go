@@ -76,14 +76,14 @@ func (w *flow) window(t *part.Turn) proto.Index {
 
 // NoteApplied records how many bytes of entries were applied since the start.
 func (r *Restore) NoteApplied(t *part.Turn, bytes uint64) {
-	if logged := t.Configuration().Restore; !logged.IsUnderWay() || t.Applied <= logged.From {
+	if logged := t.Restore(); !logged.IsUnderWay() || t.Applied <= logged.From {
 		r.beforePieces = bytes
 	}
 }
 
 // PiecesBytes returns how much of the disk the pieces take, or a little more, given that number.
 func (r *Restore) PiecesBytes(t *part.Turn, applied uint64) int64 {
-	logged := t.Configuration().Restore
+	logged := t.Restore()
 	if !logged.IsUnderWay() {
 		return 0
 	}

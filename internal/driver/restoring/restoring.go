@@ -157,7 +157,7 @@ func (r *Restore) end(t *part.Turn, index proto.Index, err error) {
 
 // IsUnderWay reports whether a caller waits, or the log has a restore that has not ended.
 func (r *Restore) IsUnderWay(t *part.Turn) bool {
-	return r.call != nil || t.Configuration().Restore.IsUnderWay()
+	return r.call != nil || t.Restore().IsUnderWay()
 }
 
 // Advance takes the next step for the caller. A leader gives up a restore that no caller waits for.
@@ -175,7 +175,7 @@ func (r *Restore) Advance(f Facts) (s Step) {
 	case call.isChecked && f.Handover() == nil:
 		s = r.appendPieces(f, call)
 	}
-	logged := f.Configuration().Restore
+	logged := f.Restore()
 	isAbandoned := logged.IsUnderWay() && !logged.IsDecided() && (r.call == nil || r.call.began.Index != logged.From)
 	if isAbandoned && f.Leads() && f.IsConfigurationFinal() && !f.HasAskedSuccessor() {
 		s.Append, _ = propose(f.Turn, proto.Restore{})
@@ -215,7 +215,7 @@ func (r *Restore) begin(f Facts, call *Call) (s Step) {
 
 // check returns an error unless a restore may begin now.
 func check(f Facts) error {
-	switch r := f.Configuration().Restore; {
+	switch r := f.Restore(); {
 	case f.HoldsCalls:
 		return core.ErrTooEarly
 	case f.IsWitness() || f.Serves() && f.Witness != "":

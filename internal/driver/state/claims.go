@@ -60,13 +60,13 @@ func (o *Owner) forgetSizes(upTo proto.Index) {
 }
 
 // utmost returns how far claims yield at the most, under the present pressure.
-func (o *Owner) utmost(f Facts) yielding {
+func (o *Owner) utmost(f *Facts) yielding {
 	return yielding{everything, everything, part.Mark{Index: f.Applied, Bytes: o.sizes.Total}, o.sizes, f.Pressure}
 }
 
 // yieldingAt returns how far they yield now, if the log may be compacted up to a mark. A full node waits a moment for followers in
 // contact, because they would need a snapshot otherwise. One that withholds its state can give them only entries.
-func (o *Owner) yieldingAt(f Facts, covered part.Mark) yielding {
+func (o *Owner) yieldingAt(f *Facts, covered part.Mark) yielding {
 	y, p, usual := o.utmost(f), f.Pressure, uint64(o.settings.SnapshotBytes)
 	y.precaution = o.sizes.Within(covered, min(4*max(usual, o.size), p.Spare))
 	switch {
@@ -82,7 +82,7 @@ func (o *Owner) yieldingAt(f Facts, covered part.Mark) yielding {
 
 // ownClaims returns those for followers that may turn up: the trailing entries, and all that can stand in for a withheld snapshot.
 // A caller that has asked for a snapshot wants those gone.
-func (o *Owner) ownClaims(f Facts, covered proto.Index) []part.Claim {
+func (o *Owner) ownClaims(f *Facts, covered proto.Index) []part.Claim {
 	claims := []part.Claim{{After: covered - min(covered, proto.Index(o.settings.TrailingEntries)), Kind: part.Convenience}}
 	if f.WithholdsState() && covered > o.requested {
 		claims = append(claims, part.Claim{Kind: part.Precaution})
@@ -92,7 +92,7 @@ func (o *Owner) ownClaims(f Facts, covered proto.Index) []part.Claim {
 
 // Trim returns up to which entry the log is to be compacted, because what is durable covers a mark. No claim keeps entries that
 // contradict an accepted state.
-func (o *Owner) Trim(f Facts, covered part.Mark) proto.Index {
+func (o *Owner) Trim(f *Facts, covered part.Mark) proto.Index {
 	y := o.yieldingAt(f, covered)
 	upTo := min(covered.Index, y.allows(f.Claims...), y.allows(o.ownClaims(f, covered.Index)...))
 	if accepted := f.Learned().AcceptedAt; accepted <= covered.Index {
@@ -109,7 +109,7 @@ func (o *Owner) Covered(t *part.Turn) (at part.Mark, isKept bool) {
 }
 
 // isCoveredClaimed reports whether a further snapshot or sync would free nothing.
-func (o *Owner) isCoveredClaimed(f Facts) bool {
+func (o *Owner) isCoveredClaimed(f *Facts) bool {
 	covered, _ := o.Covered(f.Turn)
 	return covered.Index >= o.utmost(f).allows(f.Claims...)
 }

@@ -49,10 +49,11 @@ func (FilesRemoved) IsEvent() {}
 type UselessFiles struct{ SnapshotsBefore, CheckpointBefore proto.Index }
 
 // wantsSync asks for one beside a stream only if the log could then be compacted, because some databases wait for an open view.
-func (o *Owner) wantsSync(f Facts) bool {
-	switch _, isAmidRestore := f.SnapshotLimit(); {
-	case !f.Settings().DurableMachine:
+func (o *Owner) wantsSync(f *Facts) bool {
+	if !f.Settings().DurableMachine {
 		return false
+	}
+	switch _, isAmidRestore := f.SnapshotLimit(); {
 	case o.view.purpose != ForStream:
 		return o.isCompactionDue(f)
 	case o.awaitsSpace(f) || isAmidRestore || o.isCoveredClaimed(f):
@@ -64,7 +65,7 @@ func (o *Owner) wantsSync(f Facts) bool {
 
 // syncsForSpace reports whether the log can be compacted without a snapshot that has found no space. A full node
 // also asks again after a sync that did not cover everything, because no further command would make it do so.
-func (o *Owner) syncsForSpace(f Facts) bool {
+func (o *Owner) syncsForSpace(f *Facts) bool {
 	p := &f.Pressure
 	if !f.Settings().DurableMachine || f.Now < o.durable.syncAt {
 		return false
@@ -72,7 +73,7 @@ func (o *Owner) syncsForSpace(f Facts) bool {
 	return p.SnapshotLacked && int64(o.sizes.Total-o.last.Bytes) >= p.Margin || p.IsFull && o.covered < o.last.Index && f.Now >= o.durable.resyncAt
 }
 
-func (o *Owner) beginSync(f Facts) CaptureTask {
+func (o *Owner) beginSync(f *Facts) CaptureTask {
 	task := o.beginSnapshot(f)
 	task.SyncOnly, o.durable.isSyncing = true, true
 	return task

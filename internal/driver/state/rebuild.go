@@ -20,11 +20,11 @@ const rebuildRetryTimeouts = 2
 // Rebuild returns the job once the decision is applied, so that all callers from before it have their answers, or reports that
 // it waits for the view. A follower waits for its leader to do so first, because the snapshot brings a later term, which would depose that.
 func (o *Owner) Rebuild(t *part.Turn) (job *RebuildJob, awaitsView bool) {
-	decision := t.Configuration()
-	if !decision.Restore.IsDecided() {
+	if !t.Restore().IsDecided() {
 		o.rebuildAt = 0
 		return nil, false
 	}
+	decision := t.Configuration()
 	waitsForLeader := t.Role() == proto.Follower && t.Leader() != "" && t.Term() < decision.Restore.To.Term
 	if waitsForLeader || !isRebuildDue(t) || t.Now < o.rebuildAt {
 		return nil, false
@@ -45,7 +45,7 @@ func (o *Owner) Rebuild(t *part.Turn) (job *RebuildJob, awaitsView bool) {
 
 // isRebuildDue reports whether the decision of a restore is applied. A witness that was removed for it may have got that too.
 func isRebuildDue(t *part.Turn) bool {
-	return !t.IsWitness() && t.Configuration().Restore.IsDecided() && t.Configuration().Index <= min(t.Finished(), t.Commit())
+	return !t.IsWitness() && t.Restore().IsDecided() && t.Configuration().Index <= min(t.Finished(), t.Commit())
 }
 
 // Rebuilding returns the snapshot that is being built, or nil. It is nil too once a leader's snapshot has been faster.

@@ -53,19 +53,19 @@ func (o *Owner) NoteAwaited(isAwaited bool) { o.isAwaited = isAwaited }
 func (o *Owner) isWanted() bool { return o.wanted || o.isAwaited }
 
 // awaitsSpace reports whether files are being removed, or the disk measured after that.
-func (o *Owner) awaitsSpace(f Facts) bool { return f.Pressure.IsChanging || o.durable.isRemoving }
+func (o *Owner) awaitsSpace(f *Facts) bool { return f.Pressure.IsChanging || o.durable.isRemoving }
 
-func (o *Owner) isRescueDue(f Facts) bool { return f.WantsRescue && !o.pauses(f) }
+func (o *Owner) isRescueDue(f *Facts) bool { return f.WantsRescue && !o.pauses(f) }
 
-func (o *Owner) wantsRescue(f Facts) bool { return o.isRescueDue(f) && !o.awaitsSpace(f) }
+func (o *Owner) wantsRescue(f *Facts) bool { return o.isRescueDue(f) && !o.awaitsSpace(f) }
 
-func (o *Owner) wantsSnapshot(f Facts) bool {
+func (o *Owner) wantsSnapshot(f *Facts) bool {
 	needsFile := !f.Settings().DurableMachine || len(o.waiters) > 0 || o.isWanted() && !o.syncsForSpace(f)
 	return needsFile && o.isCompactionDue(f)
 }
 
 // isCompactionDue reports whether it is time for a snapshot, or for the sync that takes its place.
-func (o *Owner) isCompactionDue(f Facts) bool {
+func (o *Owner) isCompactionDue(f *Facts) bool {
 	switch limit, isAmidRestore := f.SnapshotLimit(); {
 	case o.awaitsSpace(f):
 		return false
@@ -112,7 +112,7 @@ func (o *Owner) hasGrown(t *part.Turn, further float64) bool {
 }
 
 // isUrgent reports whether the log must be compacted before its usual time. That is of no use while a claim holds what is covered already.
-func (o *Owner) isUrgent(f Facts) bool {
+func (o *Owner) isUrgent(f *Facts) bool {
 	if !f.Pressure.IsShort && !f.Pressure.IsLong {
 		return false
 	}
@@ -122,7 +122,7 @@ func (o *Owner) isUrgent(f Facts) bool {
 }
 
 // Frees reports whether work is under way that frees disk space.
-func (o *Owner) Frees(f Facts) bool {
+func (o *Owner) Frees(f *Facts) bool {
 	awaitsCommit := f.Leads() && f.Applied < f.Log().Last() // a snapshot follows
 	awaitsFollowers := f.Leads() && o.covered > f.Log().Compacted().Index && !f.WithholdsState()
 	writes, _ := o.Demand(f)
@@ -130,13 +130,13 @@ func (o *Owner) Frees(f Facts) bool {
 }
 
 // ReplacesSnapshot reports whether a node that is short of space holds two snapshots for a moment, or is about to.
-func (o *Owner) ReplacesSnapshot(f Facts) bool {
+func (o *Owner) ReplacesSnapshot(f *Facts) bool {
 	p := &f.Pressure
 	isDue := p.IsShort && o.last.Index < f.Commit() && !o.pauses(f)
 	return p.IsTight && !p.SnapshotLacked && (isDue || o.HasView() || p.IsChanging)
 }
 
-func (o *Owner) beginSnapshot(f Facts) CaptureTask {
+func (o *Owner) beginSnapshot(f *Facts) CaptureTask {
 	o.captured = part.Mark{Index: f.Applied, Bytes: o.sizes.Total}
 	if limit, isAmidRestore := f.SnapshotLimit(); isAmidRestore {
 		o.captured = o.sizes.At(limit)
@@ -214,9 +214,9 @@ func (o *Owner) RequestBackup(t *part.Turn, target proto.BackupTarget) {
 }
 
 // wantsBackup does not wait for disk space, because a restore could overtake the backup meanwhile.
-func (o *Owner) wantsBackup(Facts) bool { return len(o.backups) > 0 }
+func (o *Owner) wantsBackup(*Facts) bool { return len(o.backups) > 0 }
 
-func (o *Owner) beginBackup(f Facts) CaptureTask {
+func (o *Owner) beginBackup(f *Facts) CaptureTask {
 	o.view.backup, o.backups = o.backups[0], o.backups[1:]
 	return CaptureTask{Metadata: metadataAt(f.Turn, f.Applied), Backup: o.view.backup}
 }

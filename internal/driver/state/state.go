@@ -136,7 +136,7 @@ func (o *Owner) Stored(t *part.Turn) part.Stored {
 		SnapshotBytes: o.size, CheckpointBytes: int64(o.durable.sessionBytes), SinceSnapshot: int64(o.sizes.Total - o.last.Bytes),
 		IsWriting:    o.IsWriting(),
 		CouldCompact: !t.IsWitness() && t.Commit() > compacted && (t.Commit() > o.durable.complete || o.covered > compacted),
-		MustGrow:     t.Configuration().Restore.IsUnderWay() || o.isAhead(t),
+		MustGrow:     t.Restore().IsUnderWay() || o.isAhead(t),
 	}
 }
 

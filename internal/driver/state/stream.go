@@ -31,7 +31,7 @@ func (StreamClosed) IsEvent()  {}
 func (StreamSpooled) IsEvent() {}
 
 // MayStream reports whether a view could be captured soon, apart from the stream under way.
-func (o *Owner) MayStream(f Facts) bool {
+func (o *Owner) MayStream(f *Facts) bool {
 	at, _ := f.SnapshotLimit()
 	isBusy := o.IsWriting() || o.IsComputingChecksum() || o.Hangs(f.Turn) || o.IsHidden(f.Turn) || o.EndsStream(f)
 	least := cmp.Or(f.Log().Compacted().Index, core.BootstrapIndex+1) // a follower may ask before anything is applied
@@ -39,7 +39,7 @@ func (o *Owner) MayStream(f Facts) bool {
 }
 
 // EndsStream reports whether a rescue or a restore needs the view. Neither can wait for a stream.
-func (o *Owner) EndsStream(f Facts) bool { return o.isRescueDue(f) || isRebuildDue(f.Turn) }
+func (o *Owner) EndsStream(f *Facts) bool { return o.isRescueDue(f) || isRebuildDue(f.Turn) }
 
 // CapturesFor returns the follower for which the applier is capturing the state, or "".
 func (o *Owner) CapturesFor() proto.NodeID {
@@ -49,10 +49,10 @@ func (o *Owner) CapturesFor() proto.NodeID {
 	return o.view.to
 }
 
-func (o *Owner) wantsStream(f Facts) bool { return f.StreamTo != "" }
+func (o *Owner) wantsStream(f *Facts) bool { return f.StreamTo != "" }
 
 // beginStream has a sync go first, so that none is needed while the view is open and its log is held.
-func (o *Owner) beginStream(f Facts) CaptureTask {
+func (o *Owner) beginStream(f *Facts) CaptureTask {
 	at, _ := f.SnapshotLimit()
 	o.view.to = f.StreamTo
 	return CaptureTask{Metadata: metadataAt(f.Turn, at), SyncsFirst: true}

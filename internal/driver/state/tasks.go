@@ -42,7 +42,7 @@ func (o *Owner) TakesTask(t *part.Turn, reachable proto.Index) bool {
 
 // Next returns that task, and begins it if there is one. needsRepeats says that the state is to be captured, so that
 // Facts.RepeatsAreSaved has to hold.
-func (o *Owner) Next(f Facts, maxBytes int) (task Task, needsRepeats bool) {
+func (o *Owner) Next(f *Facts, maxBytes int) (task Task, needsRepeats bool) {
 	switch {
 	case f.IsInstalling() && f.HasRestoredSnapshot(): // the index in that state does not fit the old log
 	case o.NeedsRestore(f.Turn):

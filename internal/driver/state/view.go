@@ -28,10 +28,10 @@ const (
 // use is one purpose of the view.
 type use struct {
 	// isDue reports whether the state is wanted. It is asked only while the view is free, unless the use needs none.
-	isDue func(*Owner, Facts) bool
+	isDue func(*Owner, *Facts) bool
 
 	// begin says what the applier is to capture.
-	begin func(*Owner, Facts) CaptureTask
+	begin func(*Owner, *Facts) CaptureTask
 
 	// end takes the result of the capture if that has failed, and otherwise that of the job. It may be nil.
 	end func(*Owner, *part.Turn, Written)
@@ -98,8 +98,8 @@ func (Captured) IsEvent() {}
 func (Written) IsEvent()  {}
 
 // isDue reports whether a use could begin, if the applier and the host let it.
-func (o *Owner) isDue(f Facts, u *use) bool {
-	return u.isDue != nil && (o.view.purpose == unused || u.needsNoView) && (!u.isWritten || o.mayWrite(f.Turn)) && u.isDue(o, f)
+func (o *Owner) isDue(f *Facts, u *use) bool {
+	return u.isDue != nil && (o.view.purpose == unused || u.needsNoView) && u.isDue(o, f) && (!u.isWritten || o.mayWrite(f.Turn))
 }
 
 // mayWrite reports whether the state could be written as that of the applied entry.
@@ -108,7 +108,7 @@ func (o *Owner) mayWrite(t *part.Turn) bool {
 }
 
 // nextUse returns the first use that may begin, or unused.
-func (o *Owner) nextUse(f Facts) Purpose {
+func (o *Owner) nextUse(f *Facts) Purpose {
 	hasTurn := !f.IsHosted || f.Allowance.MayWrite
 	for purpose := range uses {
 		if u := &uses[purpose]; (hasTurn || !u.isWritten || u.needsNoTurn) && o.isDue(f, u) {
@@ -119,7 +119,7 @@ func (o *Owner) nextUse(f Facts) Purpose {
 }
 
 // capture begins a use, unless that has to wait for the disk, which does not take long.
-func (o *Owner) capture(f Facts, purpose Purpose) (task *CaptureTask, needsRepeats bool) {
+func (o *Owner) capture(f *Facts, purpose Purpose) (task *CaptureTask, needsRepeats bool) {
 	u := &uses[purpose]
 	if u.isWritten && f.Applied > f.Log().Durable() {
 		return nil, false
@@ -175,7 +175,7 @@ func (o *Owner) GivesWay() bool {
 
 // Demand reports whether the state is written or is about to be, and whether it would be if the applier were not stuck. A replica
 // whose state machine hangs must not keep the others of its host waiting, not even in a capture or a sync, unless the disk stalls for all.
-func (o *Owner) Demand(f Facts) (writes, writesLater bool) {
+func (o *Owner) Demand(f *Facts) (writes, writesLater bool) {
 	isDue, isStuck := false, o.hasTaken(f.Turn, f.ElectionTimeout())
 	for i := range uses {
 		isDue = isDue || f.IsHosted && uses[i].isWritten && o.isDue(f, &uses[i])
@@ -195,7 +195,7 @@ const retryDelay = time.Minute
 
 // pauses reports whether the last view has failed too recently for another. The pause is short if commands
 // may wait for it: a follower needs one, the disk is full, or the replica has used up its part of the host's log.
-func (o *Owner) pauses(f Facts) bool {
+func (o *Owner) pauses(f *Facts) bool {
 	p := &f.Pressure
 	if o.isAwaited || f.RescueIsAwaited || p.IsFull && !p.SnapshotLacked || p.ExceedsShare {
 		return o.pausesBriefly(f.Turn)
@@ -212,11 +212,13 @@ func (o *Owner) Retry() { o.retryAt = 0 }
 
 // Commands must not wait for a checksum, so a member whose view is taken misses it.
 
-func (o *Owner) wantsChecksum(f Facts) bool { return f.WantsChecksum && !o.isAhead(f.Turn) }
+func (o *Owner) wantsChecksum(f *Facts) bool { return f.WantsChecksum && !o.isAhead(f.Turn) }
 
-func (o *Owner) wantsMachineChecksum(f Facts) bool { return o.wantsChecksum(f) && !f.ChecksumNeedsView }
+func (o *Owner) wantsMachineChecksum(f *Facts) bool {
+	return o.wantsChecksum(f) && !f.ChecksumNeedsView
+}
 
-func (o *Owner) beginChecksum(f Facts) CaptureTask {
+func (o *Owner) beginChecksum(f *Facts) CaptureTask {
 	return CaptureTask{Metadata: proto.SnapshotMetadata{EntryID: proto.EntryID{Index: f.Applied}}, ForChecksum: true}
 }
 
