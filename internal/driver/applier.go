@@ -29,10 +29,10 @@ func (d *Driver) schedule() {
 			d.core.RecordRetention(*record)
 		}
 	}
-	if task.Capture != nil && task.Capture.Backup == nil {
+	if task.Capture != nil && task.Capture.Kind != proto.ToBackup {
 		proto.ForReadersIn(&task.Capture.Metadata).RetainedFrom = d.feed.RetainedFrom(t)
 	}
-	if task.Capture != nil && task.Capture.ForChecksum {
+	if task.Capture != nil && task.Capture.Kind == proto.ToChecksum {
 		d.comparison.NoteAsked(t)
 	}
 	if d.state.IsApplying() {
@@ -71,7 +71,7 @@ func (d *Driver) noteCaptured(e state.Captured) {
 	case e.Err != nil && purpose == state.ForChecksum:
 		d.record(d.comparison.Publish(&d.turn, compare.ChecksumComputed{Index: e.Job.Metadata.Index, Err: e.Err}))
 	case e.Err != nil:
-	case purpose == state.ForStream:
+	case e.Job.Kind == proto.ToFollower:
 		d.work.Stream = &e.Job
 		d.step(d.state.OfferStream(e.Job.Metadata.EntryID))
 	default:
@@ -83,13 +83,14 @@ func (d *Driver) noteCaptured(e state.Captured) {
 func (d *Driver) noteWritten(e state.Written) {
 	t := &d.turn
 	rebuilt, hasSessions := d.state.Rebuilding(t), d.state.HasSessions()
-	switch d.state.NoteWritten(t, e) {
+	purpose := d.state.NoteWritten(t, e)
+	if purpose.TakesSnapshot() {
+		d.noteSnapshot(e, hasSessions)
+	}
+	switch purpose {
 	case state.ForChecksum:
 		d.record(d.comparison.Publish(t, compare.ChecksumComputed{Index: e.ID.Index, Sum: e.Sum, Err: e.Err}))
-	case state.ForSnapshot:
-		d.noteSnapshot(e, hasSessions)
 	case state.ForRescue:
-		d.noteSnapshot(e, hasSessions)
 		if isGood := e.Err == nil || e.Superseded && e.Newest.Index >= e.ID.Index; isGood && d.damage.NoteSaved() {
 			d.core.CompactLog(e.ID.Index)
 			d.damage.NoteDropped(t, e.ID.Index, d.core.NoteChange()) // the storage removes files when it writes, even if the log was this short already

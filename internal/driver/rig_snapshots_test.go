@@ -193,7 +193,7 @@ func (r *rig) workOnSnapshots(id proto.NodeID) bool {
 	case s.writing != nil:
 		job := *s.writing
 		s.writing = nil
-		n.deliverUnlessPowerLost(state.Written(files.Write(context.Background(), job)))
+		n.deliverUnlessPowerLost(state.Written(files.Run(context.Background(), job)))
 	case len(s.reads) > 0:
 		first := s.reads[0]
 		s.reads = s.reads[1:]
@@ -219,7 +219,7 @@ func (n *rigNode) deliverUnlessPowerLost(event core.Event) {
 func (n *rigNode) beginSnapshotWork() {
 	switch s := &n.snapshots; {
 	case s.writing != nil:
-		store.SnapshotsOf(n).Write(context.Background(), *s.writing)
+		store.SnapshotsOf(n).Run(context.Background(), *s.writing)
 	case len(s.chunks) > 0:
 		s.receiver.StoreChunk(s.chunks[0])
 	}

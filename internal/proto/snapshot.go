@@ -34,13 +34,25 @@ type BackupTarget interface {
 	End(Index, error) // the state is written, or cannot be
 }
 
-// SnapshotJob is a state to be written.
+// SnapshotJob is a view of the state, and what becomes of it.
 type SnapshotJob struct {
-	Metadata    SnapshotMetadata
-	View        SnapshotView // nil if there is none
-	Backup      BackupTarget // gets the state in place of a file; nil: none
-	ForChecksum bool         // nothing is written
+	Kind     ViewKind
+	Metadata SnapshotMetadata
+	View     SnapshotView // nil if there is none
+	Backup   BackupTarget // with ToBackup
 }
+
+// ViewKind says what becomes of a view. The zero value is none, so that no file is written by default.
+type ViewKind uint8
+
+// The kinds of views.
+const (
+	ToFile     ViewKind = iota + 1 // a snapshot of this node
+	ToBackup                       // SnapshotJob.Backup gets it
+	ToChecksum                     // nothing rests on it, so it needs no sessions
+	ToFollower                     // it is streamed
+	NoView                         // the state is only made durable
+)
 
 // AppendSnapshotMetadata appends the metadata, except for what the header of the file says.
 func AppendSnapshotMetadata(m *SnapshotMetadata, dst []byte) ([]byte, error) {

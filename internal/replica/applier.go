@@ -355,25 +355,25 @@ func (a *applier) capture(task *state.CaptureTask) (err error) {
 			err = ofApplication(fmt.Errorf("state machine panicked while it was asked for a snapshot of entry %d: %v\n%s", task.Metadata.Index, p, debug.Stack()))
 		}
 	}()
-	captured := state.Captured{Job: proto.SnapshotJob{Metadata: task.Metadata, Backup: task.Backup, ForChecksum: task.ForChecksum}}
-	if !task.ForChecksum { // the driver has recorded them
+	captured := state.Captured{Job: proto.SnapshotJob{Kind: task.Kind, Metadata: task.Metadata, Backup: task.Backup}}
+	if task.Kind != proto.ToChecksum { // the driver has recorded them
 		a.recent = recentRepeats{after: task.Metadata.Index}
 	}
 	switch {
-	case task.SyncOnly:
+	case task.Kind == proto.NoView:
 		a.replica.Post(a.persist(task.Metadata.EntryID, false))
 		return nil
-	case task.ForChecksum && a.machine.Checksum != nil:
+	case task.Kind == proto.ToChecksum && a.machine.Checksum != nil:
 		sum, err := a.machine.Checksum()
 		a.replica.Post(compare.ChecksumComputed{Index: task.Metadata.Index, Sum: sum, Err: err})
 		return nil
 	case task.SyncsFirst:
 		captured.Synced = a.persist(task.Metadata.EntryID, true)
 	}
-	if !task.ForChecksum {
+	if task.Kind != proto.ToChecksum {
 		captured.Job.Metadata.Sessions = a.sessions.Encode()
 	}
-	if task.Backup == nil {
+	if task.Kind != proto.ToBackup {
 		proto.ForReadersIn(&captured.Job.Metadata).IdleAfter = a.idleAfter
 	}
 	captured.Job.View, captured.Err = a.captureView()

@@ -185,7 +185,7 @@ func (o *turnMeter) observeWork(now time.Duration, v *driver.View, w *driver.Wor
 	} else if !v.Saving {
 		o.saving.End(now)
 	}
-	if job := w.Snapshot; job != nil && job.Backup == nil && !job.ForChecksum || w.Rebuild != nil {
+	if job := w.Snapshot; job != nil && job.Kind == proto.ToFile || w.Rebuild != nil {
 		o.writing.Begin(now, &o.Snapshot)
 	} else if !v.WritingSnapshot {
 		o.writing.End(now)

@@ -109,7 +109,7 @@ func (r *Replica) executeRestoreWork(w *driver.Work) {
 		}})
 	}
 	if job := w.Rebuild; job != nil {
-		r.env.Run(r.viewJob(proto.SnapshotJob{Metadata: job.Metadata, View: piecesView{*job, r.storage, r.settings.Core.ChunkBytes, r}}))
+		r.env.Run(r.viewJob(proto.SnapshotJob{Kind: proto.ToFile, Metadata: job.Metadata, View: piecesView{*job, r.storage, r.settings.Core.ChunkBytes, r}}))
 	}
 }
 

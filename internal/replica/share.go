@@ -210,7 +210,7 @@ func (r *Replica) isWriteStuck(now time.Duration) bool {
 
 // noteTask keeps the time that a snapshot has waited to begin from counting against it.
 func (s *share) noteTask(task *driver.ApplyTask) {
-	if s != nil && task.Capture != nil && !task.Capture.ForChecksum {
+	if s != nil && task.Capture != nil && task.Capture.Kind != proto.ToChecksum {
 		s.writeMovedAt = 0
 	}
 }

@@ -16,7 +16,7 @@ import (
 // executeSnapshotWork hands out the work on snapshots.
 func (r *Replica) executeSnapshotWork(w *driver.Work) {
 	if w.Snapshot != nil {
-		if job := r.viewJob(*w.Snapshot); r.share != nil && w.Snapshot.Backup == nil && !w.Snapshot.ForChecksum {
+		if job := r.viewJob(*w.Snapshot); r.share != nil && w.Snapshot.Kind == proto.ToFile {
 			r.share.nextWrite = &job
 		} else {
 			r.env.Run(job)
@@ -99,7 +99,7 @@ func (r *Replica) viewJob(captured proto.SnapshotJob) Job {
 				r.Post(state.Written{ID: captured.Metadata.EntryID, Err: store.ErrViewExited})
 			}
 		}()
-		return state.Written(r.snapshots.Write(ctx, captured))
+		return state.Written(r.snapshots.Run(ctx, captured))
 	}}
 }
 

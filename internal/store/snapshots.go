@@ -160,18 +160,26 @@ func (s *Snapshots) Metadata(id snapshot.ID) (proto.SnapshotMetadata, error) {
 	return m, reader.Close()
 }
 
+// Run does with a view what its kind says, and closes it.
+func (s *Snapshots) Run(ctx context.Context, job proto.SnapshotJob) (e proto.WriteResult) {
+	e.ID = job.Metadata.EntryID
+	switch job.Kind {
+	case proto.ToFile:
+		e = s.Write(ctx, job)
+	case proto.ToBackup:
+		e.Err = copyToBackup(ctx, job)
+	case proto.ToChecksum:
+		e.Sum, e.Err = checksumOfView(ctx, job)
+	default:
+		e.Err = errors.Join(fmt.Errorf("there is no job for a view of kind %d", job.Kind), CloseView(job))
+	}
+	return e
+}
+
 // Write writes a snapshot and makes it durable. If ctx ends because a newer one is being restored,
 // the outcome is the same as if that had been found at the end.
 func (s *Snapshots) Write(ctx context.Context, job proto.SnapshotJob) (e proto.WriteResult) {
 	e.ID = job.Metadata.EntryID
-	if job.ForChecksum {
-		e.Sum, e.Err = checksumOfView(ctx, job)
-		return e
-	}
-	if job.Backup != nil {
-		e.Err = copyToBackup(ctx, job)
-		return e
-	}
 	_ = s.check(ctx, FileID(e.ID)) // a snapshot of the same entry is replaced if this finds it damaged
 	w, err := s.create(job.Metadata)
 	if err != nil {

@@ -48,3 +48,11 @@ func writeSnapshot(t *testing.T, files *Snapshots, last proto.Index) {
 	job := proto.SnapshotJob{Metadata: proto.SnapshotMetadata{EntryID: proto.EntryID{Index: last, Term: 1}}, View: make(StateView, 500)}
 	require.NoError(t, files.Write(t.Context(), job).Err)
 }
+
+func TestViewOfNoKindIsNotWritten(t *testing.T) {
+	files := SnapshotsOf(NewMemoryStorage())
+	require.NoError(t, files.Open([16]byte{1}))
+	job := proto.SnapshotJob{Metadata: proto.SnapshotMetadata{EntryID: proto.EntryID{Index: 1, Term: 1}}, View: StateView("state")}
+	require.ErrorContains(t, files.Run(t.Context(), job).Err, "no job")
+	require.Zero(t, files.newestIntact())
+}

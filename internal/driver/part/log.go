@@ -13,7 +13,7 @@ import (
 type Claim struct {
 	After proto.Index
 	Kind  ClaimKind
-	Bytes uint64 // that a Necessity may keep of the applied entries
+	Bytes uint64 // that it may keep of the applied entries; 0 lets its kind decide, which for a Necessity is none
 }
 
 // ClaimKind says how much a claim may keep, and when it yields.
@@ -76,7 +76,7 @@ type Mark struct {
 // Sizes tells about how large applied entries are.
 type Sizes struct {
 	Total uint64 // of those that were applied since the start
-	Marks []Mark // samples, oldest first
+	Marks []Mark // samples, oldest first, up to SnapshotBytes/32 apart
 }
 
 // At returns about how many bytes had been applied at an index.
@@ -91,8 +91,8 @@ func (s Sizes) At(index proto.Index) Mark {
 	return at
 }
 
-// Within returns an index such that the entries after it, up to a mark, have about the given number
-// of bytes at most. It returns 0 if the whole log has no more than that.
+// Within returns an index such that the entries after it, up to a mark, have at most the given number
+// of bytes, and those of one more sample. It returns 0 if the whole log has no more than that.
 func (s Sizes) Within(at Mark, bytes uint64) proto.Index {
 	for _, m := range slices.Backward(s.Marks) {
 		if m.Index <= at.Index && at.Bytes-m.Bytes > bytes {

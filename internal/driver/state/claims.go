@@ -26,20 +26,21 @@ type yielding struct {
 func (y yielding) allows(claims ...part.Claim) proto.Index {
 	upTo := everything
 	for _, c := range claims {
-		upTo = min(upTo, max(c.After, y.of(c)))
+		if c.Bytes > 0 || c.Kind == part.Necessity {
+			c.After = max(c.After, y.sizes.Within(y.applied, c.Bytes))
+		}
+		upTo = min(upTo, max(c.After, y.of(c.Kind)))
 	}
 	return upTo
 }
 
-func (y yielding) of(c part.Claim) proto.Index {
+func (y yielding) of(kind part.ClaimKind) proto.Index {
 	switch p := y.pressure; {
-	case c.Kind == part.Convenience:
+	case kind == part.Convenience:
 		return y.convenience
-	case c.Kind == part.Necessity && p.EndsNecessities:
+	case kind == part.Necessity && p.EndsNecessities:
 		return everything
-	case c.Kind == part.Necessity:
-		return y.sizes.Within(y.applied, c.Bytes)
-	case c.Kind == part.Promise && !p.IsScarce:
+	case kind == part.Necessity, kind == part.Promise && !p.IsScarce:
 		return 0
 	default:
 		return y.precaution

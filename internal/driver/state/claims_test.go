@@ -22,6 +22,8 @@ func TestHowFarClaimsYield(t *testing.T) {
 	}{
 		"convenience":                 {part.Claim{Kind: part.Convenience}, part.Pressure{}, 90},
 		"precaution":                  {part.Claim{Kind: part.Precaution}, part.Pressure{}, 60},
+		"precaution with a bound":     {part.Claim{Kind: part.Precaution, Bytes: 200}, part.Pressure{}, 79},
+		"promise with a bound":        {part.Claim{Kind: part.Promise, Bytes: 500}, part.Pressure{}, 49},
 		"promise":                     {part.Claim{Kind: part.Promise}, part.Pressure{}, 5},
 		"promise, scarce space":       {part.Claim{Kind: part.Promise}, part.Pressure{IsScarce: true}, 60},
 		"necessity":                   {part.Claim{Kind: part.Necessity, Bytes: 1000}, part.Pressure{IsScarce: true}, 5},

@@ -74,9 +74,8 @@ func (o *Owner) syncsForSpace(f *Facts) bool {
 }
 
 func (o *Owner) beginSync(f *Facts) CaptureTask {
-	task := o.beginSnapshot(f)
-	task.SyncOnly, o.durable.isSyncing = true, true
-	return task
+	o.durable.isSyncing = true
+	return o.beginSnapshot(f)
 }
 
 // EndSync ends the task of a sync, after NoteDurable. It returns what the state machine has made durable.

@@ -201,7 +201,7 @@ func (o *Owner) LastCapture(t *part.Turn) *CaptureTask {
 		return nil
 	}
 	o.captured = o.sizes.At(at)
-	return &CaptureTask{Metadata: metadataAt(t, at)}
+	return &CaptureTask{Kind: proto.ToFile, Metadata: metadataAt(t, at)}
 }
 
 // RequestBackup has a backup wait for the view.

@@ -27,6 +27,8 @@ const (
 
 // use is one purpose of the view.
 type use struct {
+	kind proto.ViewKind
+
 	// isDue reports whether the state is wanted. It is asked only while the view is free, unless the use needs none.
 	isDue func(*Owner, *Facts) bool
 
@@ -37,27 +39,35 @@ type use struct {
 	end func(*Owner, *part.Turn, Written)
 
 	needsNoView bool
-	isPassing   bool // nothing on a disk rests on it, so it need not wait for this node's
-	isWritten   bool // to this node's disk, after its entries; on a host it counts against the snapshots that are written at once
-	needsNoTurn bool // it does not wait for its turn among those, because its caller bounds it
+	needsNoTurn bool // it does not wait for its turn among the snapshots of a host, because its caller bounds it
 	givesWay    bool // a restore ends its job; the others may have the last copy of the present state
 }
 
 // uses are tried in this order, whenever the applier is free.
 var uses = [...]use{
-	ForMachineChecksum: {isDue: (*Owner).wantsMachineChecksum, begin: (*Owner).beginChecksum, needsNoView: true, isPassing: true},
-	ForChecksum:        {isDue: (*Owner).wantsChecksum, begin: (*Owner).beginChecksum, isPassing: true, givesWay: true},
-	ForBackup:          {isDue: (*Owner).wantsBackup, begin: (*Owner).beginBackup, end: (*Owner).endBackup, isWritten: true, needsNoTurn: true},
-	ForRescue:          {isDue: (*Owner).wantsRescue, begin: (*Owner).beginSnapshot, end: (*Owner).endSnapshot, isWritten: true},
-	ForSnapshot:        {isDue: (*Owner).wantsSnapshot, begin: (*Owner).beginSnapshot, end: (*Owner).endSnapshot, isWritten: true, givesWay: true},
-	ForSync:            {isDue: (*Owner).wantsSync, begin: (*Owner).beginSync, needsNoView: true, isWritten: true},
-	ForStream:          {isDue: (*Owner).wantsStream, begin: (*Owner).beginStream, end: (*Owner).endStream},
-	ForRebuild:         {end: (*Owner).endRebuild}, // it needs no applier, see [Owner.Rebuild]
+	ForMachineChecksum: {kind: proto.ToChecksum, isDue: (*Owner).wantsMachineChecksum, begin: (*Owner).beginChecksum, needsNoView: true},
+	ForChecksum:        {kind: proto.ToChecksum, isDue: (*Owner).wantsChecksum, begin: (*Owner).beginChecksum, givesWay: true},
+	ForBackup:          {kind: proto.ToBackup, isDue: (*Owner).wantsBackup, begin: (*Owner).beginBackup, end: (*Owner).endBackup, needsNoTurn: true},
+	ForRescue:          {kind: proto.ToFile, isDue: (*Owner).wantsRescue, begin: (*Owner).beginSnapshot, end: (*Owner).endSnapshot},
+	ForSnapshot:        {kind: proto.ToFile, isDue: (*Owner).wantsSnapshot, begin: (*Owner).beginSnapshot, end: (*Owner).endSnapshot, givesWay: true},
+	ForSync:            {kind: proto.NoView, isDue: (*Owner).wantsSync, begin: (*Owner).beginSync, needsNoView: true},
+	ForStream:          {kind: proto.ToFollower, isDue: (*Owner).wantsStream, begin: (*Owner).beginStream, end: (*Owner).endStream},
+	ForRebuild:         {kind: proto.ToFile, end: (*Owner).endRebuild}, // it needs no applier, see [Owner.Rebuild]
+}
+
+// TakesSnapshot reports whether a use writes a snapshot of the applied entries, behind which the log is compacted.
+func (p Purpose) TakesSnapshot() bool { return uses[p].kind == proto.ToFile && uses[p].begin != nil }
+
+// isWritten reports whether such a state goes to this node's disk. It follows its entries there, and on a host it counts against the
+// snapshots that are written at once.
+func isWritten(kind proto.ViewKind) bool {
+	return kind == proto.ToFile || kind == proto.ToBackup || kind == proto.NoView
 }
 
 // view says who has the view, and how far that one is. The zero value is free.
 type view struct {
 	purpose Purpose
+	kind    proto.ViewKind
 	phase   phase
 
 	backup      proto.BackupTarget      // that gets it
@@ -76,11 +86,10 @@ const (
 
 // CaptureTask asks the applier to capture the state, or only to make it durable.
 type CaptureTask struct {
-	Metadata    proto.SnapshotMetadata
-	SyncOnly    bool
-	SyncsFirst  bool               // so that no start restores a snapshot of the state that a DurableStateMachine has
-	Backup      proto.BackupTarget // gets the state in place of a snapshot; nil: none
-	ForChecksum bool               // only its checksum is wanted
+	Kind       proto.ViewKind // from the row of its use
+	Metadata   proto.SnapshotMetadata
+	SyncsFirst bool               // so that no start restores a snapshot of the state that a DurableStateMachine has
+	Backup     proto.BackupTarget // with ToBackup
 }
 
 type (
@@ -99,7 +108,7 @@ func (Written) IsEvent()  {}
 
 // isDue reports whether a use could begin, if the applier and the host let it.
 func (o *Owner) isDue(f *Facts, u *use) bool {
-	return u.isDue != nil && (o.view.purpose == unused || u.needsNoView) && u.isDue(o, f) && (!u.isWritten || o.mayWrite(f.Turn))
+	return u.isDue != nil && (o.view.purpose == unused || u.needsNoView) && u.isDue(o, f) && (!isWritten(u.kind) || o.mayWrite(f.Turn))
 }
 
 // mayWrite reports whether the state could be written as that of the applied entry.
@@ -111,7 +120,7 @@ func (o *Owner) mayWrite(t *part.Turn) bool {
 func (o *Owner) nextUse(f *Facts) Purpose {
 	hasTurn := !f.IsHosted || f.Allowance.MayWrite
 	for purpose := range uses {
-		if u := &uses[purpose]; (hasTurn || !u.isWritten || u.needsNoTurn) && o.isDue(f, u) {
+		if u := &uses[purpose]; (hasTurn || !isWritten(u.kind) || u.needsNoTurn) && o.isDue(f, u) {
 			return Purpose(purpose)
 		}
 	}
@@ -121,16 +130,19 @@ func (o *Owner) nextUse(f *Facts) Purpose {
 // capture begins a use, unless that has to wait for the disk, which does not take long.
 func (o *Owner) capture(f *Facts, purpose Purpose) (task *CaptureTask, needsRepeats bool) {
 	u := &uses[purpose]
-	if u.isWritten && f.Applied > f.Log().Durable() {
+	if isWritten(u.kind) && f.Applied > f.Log().Durable() {
 		return nil, false
 	}
-	if !u.isPassing && !f.RepeatsAreSaved {
+	needsRepeats = u.kind != proto.ToChecksum
+	if needsRepeats && !f.RepeatsAreSaved {
 		return nil, true
 	}
 	if !u.needsNoView {
-		o.view = view{purpose: purpose}
+		o.view = view{purpose: purpose, kind: u.kind}
 	}
-	return new(u.begin(o, f)), !u.isPassing
+	task = new(u.begin(o, f))
+	task.Kind = u.kind
+	return task, needsRepeats
 }
 
 // NoteCaptured ends a capture, and returns what it was for. Unless it has failed, its job must follow.
@@ -157,11 +169,11 @@ func (o *Owner) NoteWritten(t *part.Turn, e Written) Purpose {
 func (o *Owner) HasView() bool { return o.view.purpose != unused || o.durable.isSyncing }
 
 // IsWriting reports whether a job writes the view, or computes its checksum.
-func (o *Owner) IsWriting() bool { return o.view.phase == open && o.view.purpose != ForStream }
+func (o *Owner) IsWriting() bool { return o.view.phase == open && o.view.kind != proto.ToFollower }
 
 // isBusy reports whether the state is on its way to this node's disk.
 func (o *Owner) isBusy() bool {
-	return o.durable.isSyncing || o.IsWriting() || uses[o.view.purpose].isWritten
+	return o.durable.isSyncing || o.IsWriting() || isWritten(o.view.kind)
 }
 
 // DelaysRestore reports whether a restore has to wait for the view.
@@ -178,7 +190,7 @@ func (o *Owner) GivesWay() bool {
 func (o *Owner) Demand(f *Facts) (writes, writesLater bool) {
 	isDue, isStuck := false, o.hasTaken(f.Turn, f.ElectionTimeout())
 	for i := range uses {
-		isDue = isDue || f.IsHosted && uses[i].isWritten && o.isDue(f, &uses[i])
+		isDue = isDue || f.IsHosted && isWritten(uses[i].kind) && o.isDue(f, &uses[i])
 	}
 	usesTurn := o.isBusy() && (o.IsWriting() || !isStuck || f.Host.Stall > 0)
 	return f.Allowance.MayWrite && usesTurn || isDue && !isStuck, isDue && isStuck
@@ -219,7 +231,7 @@ func (o *Owner) wantsMachineChecksum(f *Facts) bool {
 }
 
 func (o *Owner) beginChecksum(f *Facts) CaptureTask {
-	return CaptureTask{Metadata: proto.SnapshotMetadata{EntryID: proto.EntryID{Index: f.Applied}}, ForChecksum: true}
+	return CaptureTask{Metadata: proto.SnapshotMetadata{EntryID: proto.EntryID{Index: f.Applied}}}
 }
 
 // IsComputingChecksum reports whether the view is taken for one.
@@ -227,5 +239,5 @@ func (o *Owner) IsComputingChecksum() bool { return o.view.purpose == ForChecksu
 
 // LastCaptured returns the last entry of the view that is open, unless that is for a checksum or a backup.
 func (o *Owner) LastCaptured() (proto.Index, bool) {
-	return o.captured.Index, o.view.purpose != ForChecksum && o.view.purpose != ForBackup
+	return o.captured.Index, o.view.kind != proto.ToChecksum && o.view.kind != proto.ToBackup
 }

@@ -223,7 +223,7 @@ func (e tenantEnv) Apply(task driver.ApplyTask) { e.applyAfter(0, task) }
 
 func (e tenantEnv) applyAfter(blocked time.Duration, task driver.ApplyTask) {
 	n := e.n
-	if task.Capture != nil && !task.Capture.ForChecksum && blocked == 0 { // a checksum may follow while the last snapshot is written
+	if task.Capture != nil && task.Capture.Kind != proto.ToChecksum && blocked == 0 { // a checksum may follow while the last snapshot is written
 		n.capturingSince = n.clock.Now()
 	}
 	if !n.isBlocked {
