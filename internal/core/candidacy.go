@@ -8,8 +8,8 @@ import (
 
 // Who campaigns. In the thesis every voter does once its wait has ended, and leads once it has won.
 
-// mayCampaign reports whether a node campaigns at the end of its election wait. If not, it has arranged when to look again.
-func (c *Core) mayCampaign(now time.Duration, hadLeader bool) bool {
+// decideCampaign decides whether a node campaigns at the end of its election wait. If not, it arranges when to look again, or stops the node.
+func (c *Core) decideCampaign(now time.Duration, hadLeader bool) bool {
 	switch {
 	case !c.MayLead():
 		c.waitWithoutVote(now)
@@ -27,10 +27,10 @@ func (c *Core) mayCampaign(now time.Duration, hadLeader bool) bool {
 	return false
 }
 
-// mayTakeOffice reports whether a node goes on once a majority has granted its votes or pre-votes. The first check is needed for
+// decideOnMajority decides whether a node goes on once a majority has granted its votes or pre-votes. If not, it may step down. The first check is needed for
 // safety, and the second is a preference.
-func (c *Core) mayTakeOffice(now time.Duration) bool {
-	return !c.mustRebuildFirst(now) && (c.role != proto.PreCandidate || !c.givesWay(now))
+func (c *Core) decideOnMajority(now time.Duration) bool {
+	return !c.withdrawToRebuild(now) && (c.role != proto.PreCandidate || !c.givesWay(now))
 }
 
 // obstacle returns why a voter cannot campaign at present, or "".
@@ -72,7 +72,6 @@ func (c *Core) campaignInstead(now time.Duration, candidate proto.NodeID) {
 	c.Info("ask for pre-votes", candidate, "it needs the vote of this node, which is not a voter but has a more up-to-date log")
 	c.becomePreCandidate()
 	c.restartTimer(now, usualWait)
-	c.postponeStop(now)
 	c.askForVotes(proto.VoteRequest{Term: c.currentTerm + 1, PreVote: true}, promise{})
 }
 

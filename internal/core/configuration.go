@@ -123,6 +123,23 @@ func (c *Core) rollBack(first proto.Index) {
 	}
 }
 
+// firstConfiguration returns the configuration with which a leader begins. It gives up a restore that is not
+// decided, because the rest of the state was with an earlier leader. It leaves a decision as it is, because that says
+// what the snapshot holds.
+func (c *Core) firstConfiguration() (first proto.Configuration, isNew bool) {
+	if c.configuration.Restore.IsDecided() {
+		return c.configuration, false
+	}
+	if first = c.markedIfCopy(c.namedByVoters()); first.Restore.IsUnderWay() {
+		first.Restore = proto.Restore{}
+	}
+	isNewOrAlone := c.log.Last() == BootstrapIndex || len(first.Members) == 1 // otherwise the driver waits for the word of each member
+	if first.TaggedFrom == 0 && isNewOrAlone && first.SessionNames().CanTag(c.currentTerm) {
+		first.TaggedFrom = c.log.Last() + 1
+	}
+	return first, string(first.Encode()) != string(c.configuration.Data)
+}
+
 // ConfigurationAt returns the configuration that is in force at an entry. A snapshot of that entry
 // contains it (§5.1).
 func (c *State) ConfigurationAt(index proto.Index) proto.Configuration {

@@ -136,7 +136,7 @@ func (c *Core) bootstrapByConsent(now time.Duration) {
 	}
 	c.beginLog(now, consent.Fingerprint, bootstrapEntries(first))
 	c.restartTimer(now, usualWait)
-	c.quietUntil = now           // it has promised nothing, and has listened
+	c.quietAfterStart = now      // it has promised nothing, and has listened
 	if len(first.Members) == 1 { // see [State.IsLoneInitialMember]
 		c.beganAlone, c.learned.IsAlone = true, true
 	}

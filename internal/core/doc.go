@@ -16,8 +16,9 @@
 //
 // docs/internals/departures.md explains what goes beyond it:
 //
-//   - message_checks.go, response_checks.go: which incarnations and clusters count. classify has all verdicts on a request.
-//   - candidacy.go: who campaigns. lost_elections.go: why an election was not won. old_data.go: what earlier releases have stored.
+//   - message_checks.go, response_checks.go: which incarnations and clusters count. classify has the verdicts on the requests of a running cluster.
+//   - candidacy.go: who campaigns. lost_elections.go: why an election was not won.
+//   - old_data.go, old_data_blanks.go: what earlier releases have stored.
 //   - bootstrap.go, consent.go, seen_clusters.go, copy_detection.go, recovery.go: how a cluster gets and keeps its identity.
 //   - failover.go: an election before the timeout, once the leader's process has ended.
 //   - restore.go, divergence.go: the barriers around a restored state, and around one that differs.
@@ -28,13 +29,17 @@
 //
 //   - An incarnation is a random number that names one data directory of a member. The log records it, so a member that
 //     has lost its directory, and with it its promises, does not count. The released field Header.Disk holds one too.
+//   - An initial member is named in entry 1. A blank there, as version 0.4.0 wrote it, stands for any incarnation that has begun with that entry.
+//   - Header.Disk may also say that the sender knows only a blank (AnyInitialMember), has added the receiver before it ran
+//     (AwaitedIncarnation), or asks for its incarnation (WhichIncarnation, in a VoteRequest that asks for no vote).
+//   - The fingerprint is a hash of a cluster's name and initial members.
 //   - Founding is a random number that tells two attempts to bootstrap a cluster apart.
 //   - A node counts in a configuration that names it with its incarnation.
 //   - A node is quiet while it refuses votes, because it has heard from a leader (§4.2.3).
 //   - A history is a range of terms. A recovery or a copy of a cluster begins a new one.
 //   - A handover is a transfer of leadership. A [Transfer] is that of a snapshot.
 //
-// A batch of steps is setting the [Core.Conditions], and any number of [Core.Step], [Core.ReceiveRequest] and [Core.ReceiveResponse].
+// A batch of steps sets the [Core.Conditions], and has any number of [Core.Step], [Core.ReceiveRequest] and [Core.ReceiveResponse].
 // [Core.Finish], [Core.NextWrite] and [Core.Release] end it.
 //
 //   - conditions.go, event.go, dispatch.go: what goes in and what comes out.

@@ -9,12 +9,12 @@ import (
 // An election (§3.4), with its pre-election (§9.6). candidacy.go has what may keep a node out of one.
 
 // campaign follows the end of the election wait. The node forgets its leader even if it does not campaign. It needs no pre-election if
-// there is nobody to ask, or in the first term, which has no leader to depose.
+// there is nobody to ask, or if it has the first turn of a new cluster, which has no leader to depose.
 func (c *Core) campaign(now time.Duration) {
 	hadLeader := c.leader != ""
 	c.leader, c.leaderAddress = "", ""
 	switch {
-	case !c.mayCampaign(now, hadLeader):
+	case !c.decideCampaign(now, hadLeader):
 	case c.SoleVoter() || c.timer.isFirstTurn && c.currentTerm == BootstrapTerm:
 		c.startElection(now)
 	default:
@@ -88,12 +88,12 @@ func (c *Core) handleVoteRequest(now time.Duration, r *proto.VoteRequest, respon
 //   - RefusalVoted also breaks a tie after the leader's process has ended, when both nodes campaign without
 //     waiting for a timeout and this one is the better candidate, see [Core.yieldToEarlyCandidate].
 //
-// [Core.earlyRefusal] checks the first four, which leave this node's term unchanged. A request for another
-// cluster, node or incarnation does not get here: [Core.checkRequest] answers it with an error.
+// [Core.refusalBeforeTerm] checks the first four, which leave this node's term unchanged. A request for another
+// cluster, node or incarnation does not get here: [Core.admitRequest] answers it with an error.
 //
 // The response leaves once the term and the vote are durable. A pre-vote changes neither.
 func (c *Core) decideVote(now time.Duration, r *proto.VoteRequest, respond proto.Responder) {
-	if refusal := c.earlyRefusal(now, r); refusal != proto.RefusalNone {
+	if refusal := c.refusalBeforeTerm(now, r); refusal != proto.RefusalNone {
 		c.refuseVote(r, respond, refusal)
 		if refusal == proto.RefusalHasLeader {
 			c.letAskAgain(now, r)
@@ -131,7 +131,7 @@ func (c *Core) decideVote(now time.Duration, r *proto.VoteRequest, respond proto
 	c.answerVote(respond, response)
 }
 
-// earlyRefusal returns the reason to refuse a vote without adopting the candidate's term, or RefusalNone.
+// refusalBeforeTerm returns the reason to refuse a vote without adopting the candidate's term, or RefusalNone.
 //
 // A node is quiet while it leads, and for an election timeout after it has heard from a leader. A quiet node
 // neither grants a vote nor adopts the candidate's term (§4.2.3). After a restart it may have forgotten that
@@ -140,18 +140,18 @@ func (c *Core) decideVote(now time.Duration, r *proto.VoteRequest, respond proto
 //
 // There are two exceptions: the leader itself asked for the election (§3.10), or the process of a leader without
 // leases has ended, see [failover].
-func (c *Core) earlyRefusal(now time.Duration, r *proto.VoteRequest) proto.VoteRefusal {
-	sticky := c.role == proto.Leader || c.HasLeaderContact() && now < c.leaderContact+c.settings.ElectionTimeout
+func (c *Core) refusalBeforeTerm(now time.Duration, r *proto.VoteRequest) proto.VoteRefusal {
+	isQuiet := c.role == proto.Leader || c.HasLeaderContact() && now < c.leaderContact+c.settings.ElectionTimeout
 	switch {
 	case r.Term < c.currentTerm:
 		return proto.RefusalStaleTerm
 	case c.IsInstalling():
 		return proto.RefusalInstalling
-	case r.Transfer || c.failover.isGone:
+	case r.Transfer || c.failover.isGone: // Transfer marks a handover
 		return proto.RefusalNone
-	case sticky:
+	case isQuiet:
 		return proto.RefusalHasLeader
-	case now < c.quietUntil:
+	case now < c.quietAfterStart:
 		return proto.RefusalRestarted
 	default:
 		return proto.RefusalNone
@@ -219,7 +219,7 @@ func (c *Core) isOfThisElection(asked *proto.VoteRequest) bool {
 func (c *Core) countVotes(now time.Duration) {
 	hasMajority := c.configuration.QuorumValue(func(id proto.NodeID) uint64 { return proto.BoolToUint(c.hasVoteOf(id)) }) == 1
 	switch {
-	case !hasMajority || !c.mayTakeOffice(now):
+	case !hasMajority || !c.decideOnMajority(now):
 	case c.role == proto.PreCandidate:
 		c.startElection(now)
 	default:

@@ -8,7 +8,7 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// electionTimer says when a node that does not lead campaigns (§3.4). Only this file sets it.
+// electionTimer says when a node that does not lead campaigns (§3.4).
 type electionTimer struct {
 	deadline    time.Duration
 	isPostponed bool // the last tick has found an election due, and the conditions against it
@@ -31,8 +31,11 @@ const (
 	removedWait                 // until a removed node stops, see [Core.postponeStop]
 )
 
-// restartTimer begins a wait.
+// restartTimer begins a wait. That of a removed node ends with its stop, so nothing shortens it.
 func (c *Core) restartTimer(now time.Duration, wait electionWait) {
+	if c.removed {
+		wait = removedWait
+	}
 	c.timer.deadline, c.timer.isFirstTurn = now+c.lengthOf(now, wait), false
 }
 
@@ -72,7 +75,7 @@ func (c *Core) drawElectionWait() time.Duration {
 // StartClock shifts the waits of a core that was made at time 0, so that they begin now.
 func (c *Core) StartClock(now time.Duration) {
 	c.timer.deadline += now
-	c.quietUntil += now
+	c.quietAfterStart += now
 	c.startedAt += now
 }
 

@@ -111,17 +111,6 @@ func (c *Core) stopOlderCopy(r *proto.Heartbeat) error {
 		proto.ErrOtherDisk, c.settings.ID, r.Match, r.From, c.log.Last(), proto.ErrOlderCopy, advice))
 }
 
-// abandonIncarnation stops a node whose incarnation does not count, after giving its directory a new one. So no node ever
-// counts the old one again, even if no peer contacts the next process on that directory.
-func (c *Core) abandonIncarnation(err error) error {
-	if c.ending == nil {
-		c.settings.Incarnation, c.joined = c.random.Uint64()|1, true
-		c.contactEnds = 0 // this node does not count any more
-		c.endRemoved(err)
-	}
-	return c.ending
-}
-
 // followLeader handles what all messages of a leader have in common. It reports whether to follow
 // the sender: a leader of an earlier term is ignored (§3.3).
 func (c *Core) followLeader(now time.Duration, term proto.Term, h *proto.Header, address string) bool {

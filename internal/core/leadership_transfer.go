@@ -126,9 +126,6 @@ func (c *Core) handleTimeoutNow(now time.Duration, r *proto.TimeoutNow, respond 
 			c.namedIn = c.currentTerm
 		}
 		c.askForVotes(proto.VoteRequest{Term: c.currentTerm, Transfer: true}, promise{c.candidacy, c.log.Last()})
-		if c.SoleVoter() {
-			c.countVotes(now)
-		}
 	}
 	c.reply(respond, &proto.TimeoutNowResponse{Term: c.currentTerm, Started: starts, Incarnation: c.settings.Incarnation}, c.promised(0))
 }

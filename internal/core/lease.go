@@ -49,15 +49,15 @@ func (c *Core) renewLease() {
 
 // recordQuiet makes a voter's promise durable before it leaves. A longer one from before the start stays until it has run out.
 func (c *Core) recordQuiet(now time.Duration, quiet uint64) {
-	if known := c.learned.Quiet; quiet > known || quiet < known && now >= c.quietUntil {
+	if known := c.learned.Quiet; quiet > known || quiet < known && now >= c.quietAfterStart {
 		c.learned.Quiet = quiet
 		c.NoteChange()
 	}
 }
 
-// keepsLongerPromise reports whether this node has promised a longer quiet before its start than its election wait keeps.
-func (c *Core) keepsLongerPromise(now time.Duration) bool {
-	return now < c.quietUntil && c.learned.Quiet > uint64(c.settings.ElectionTimeout)
+// owesLongerQuiet reports whether this node has promised a longer quiet before its start than its election wait keeps.
+func (c *Core) owesLongerQuiet(now time.Duration) bool {
+	return now < c.quietAfterStart && c.learned.Quiet > uint64(c.settings.ElectionTimeout)
 }
 
 // HoldsLease reports whether a leader may answer reads by its clock.

@@ -14,7 +14,7 @@ import (
 // member, because terms and logs decide what the request achieves (thesis §4.1).
 
 // ReceiveRequest handles a request if it is meant for this node and its incarnation. Otherwise it returns why not, and leaves the
-// answer to its caller. So it does with the forwarded calls that it accepts, except those of a bootstrap.
+// answer to its caller. The caller also answers a ForwardRequest that is accepted, except ForwardFound.
 //
 // response is the answer to entries, a heartbeat or a vote request that waits in the outbox, or nil. The driver may add reports to it.
 func (c *Core) ReceiveRequest(now time.Duration, e *RequestReceived) (response proto.PeerResponse, err error) {
@@ -26,7 +26,7 @@ func (c *Core) ReceiveRequest(now time.Duration, e *RequestReceived) (response p
 		c.handleFoundCall(now, call, e.Respond)
 		return nil, nil
 	}
-	if err := c.checkRequest(now, e.Request); err != nil || isCall {
+	if err := c.admitRequest(now, e.Request); err != nil || isCall {
 		return nil, err
 	}
 	return c.handleRequest(now, e), nil
@@ -53,19 +53,20 @@ func (c *State) envelopeOf(request proto.PeerRequest) envelope {
 	return v
 }
 
-// checkRequest returns an error unless a request is meant for this node and its incarnation. A node that has no place in a cluster yet
-// may get one from the request first. One that the cluster has gone on without draws its conclusions.
-func (c *Core) checkRequest(now time.Duration, request proto.PeerRequest) error {
+// admitRequest returns an error unless a request is meant for this node and its incarnation. A node that has no place in a cluster yet
+// may get one from the request first. One that the cluster has gone on without draws its conclusions from the header, whatever
+// the rest of the request is.
+func (c *Core) admitRequest(now time.Duration, request proto.PeerRequest) error {
 	v := c.envelopeOf(request)
 	if v.invalid == nil && proto.GroupID(v.Group) == c.settings.Group {
 		c.joinCluster(now, v.Header, request)
-		c.abandonBootstrap(v.Header, membersIn(request))
+		c.abandonBootstrap(v.Header, membersIn(request)) // only after an entry 1 with blanks
 	}
 	verdict, err := c.classify(&v)
 	switch verdict {
 	case accepted, refused:
 	case clusterExists:
-		c.suspendBootstrap()
+		c.suspendBootstrap() // likewise
 	case incarnationIsLost:
 		err = c.abandonIncarnation(err)
 	case incarnationIsReplaced:
@@ -99,11 +100,11 @@ func (c *State) classify(v *envelope) (verdict, error) {
 		return accepted, nil
 	}
 	isForOther := errors.Is(err, proto.ErrOtherDisk)
-	wasKnown := isForOther && c.IsLoneInitialMember() && v.Disk != proto.AwaitedIncarnation
+	knewEarlierDisk := isForOther && c.IsLoneInitialMember() && v.Disk != proto.AwaitedIncarnation
 	switch {
-	case wasKnown && (carriesLog(v.request) || v.Disk == proto.AnyInitialMember) && c.mayWaitToBeAdded(): // other initial members know no more
+	case knewEarlierDisk && (carriesLog(v.request) || v.Disk == proto.AnyInitialMember) && c.mayWaitToBeAdded(): // other initial members know no more
 		return clusterExists, err
-	case wasKnown:
+	case knewEarlierDisk:
 		return incarnationIsLost, err
 	case v.beat != nil && isForOther && c.isReplaced(v.beat):
 		return incarnationIsReplaced, fmt.Errorf("%w: another data directory has replaced that of node %s in the cluster of %s, as after a start with an empty one: "+

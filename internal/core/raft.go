@@ -36,7 +36,7 @@ type State struct {
 	currentTerm      proto.Term
 	votedFor         proto.NodeID
 	votedIncarnation uint64 // the incarnation of votedFor
-	joined           bool   // this incarnation does not belong to an initial member
+	joined           bool   // this incarnation began by waiting to be added, so it matches no blank
 	removed          bool   // the node has learned that this incarnation belongs to no member
 	learned          proto.Learned
 	heir             proto.ClusterID // see [State.Heir]
@@ -71,7 +71,7 @@ type State struct {
 	leaderContact     time.Duration // when the leader was last heard from
 	followedTerm      proto.Term    // of that leader; 0: none since the start, so leaderContact is not valid
 	ledUntil          time.Duration // when a majority last answered in its last term as a leader; 0: it has not led
-	quietUntil        time.Duration // no votes before, because a promise from before a restart may still hold
+	quietAfterStart   time.Duration // no votes before, because a promise from before a restart may still hold
 	startedAt         time.Duration
 	revocableAt       time.Duration // from when on its consent to bootstrap a cluster may be revoked
 	failover          failover
@@ -178,9 +178,9 @@ func New(settings Settings, state proto.StorageState, seed uint64, now time.Dura
 // beginQuietPeriod begins the time after a start in which the node neither campaigns nor grants votes.
 func (c *Core) beginQuietPeriod(now time.Duration) {
 	c.restartTimer(now, usualWait)
-	c.quietUntil = now + max(c.settings.ElectionTimeout, time.Duration(c.learned.Quiet))
+	c.quietAfterStart = now + max(c.settings.ElectionTimeout, time.Duration(c.learned.Quiet))
 	if c.currentTerm <= BootstrapTerm {
-		c.quietUntil = now + 3*c.settings.HeartbeatInterval
+		c.quietAfterStart = now + 3*c.settings.HeartbeatInterval
 	}
 }
 
@@ -281,8 +281,8 @@ func (c *Core) tick(now time.Duration) {
 	switch {
 	case c.role == proto.Leader:
 		c.tickAsLeader(now)
-	case now >= c.timer.deadline && c.keepsLongerPromise(now):
-		c.timer.deadline = c.quietUntil + c.drawElectionWait()
+	case now >= c.timer.deadline && c.owesLongerQuiet(now):
+		c.timer.deadline = c.quietAfterStart + c.drawElectionWait()
 	case now >= c.timer.deadline:
 		c.campaign(now)
 	}

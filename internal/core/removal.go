@@ -51,6 +51,17 @@ func (c *Core) endRemoved(err error) {
 	}
 }
 
+// abandonIncarnation stops a node whose incarnation does not count, after giving its directory a new one. So no node ever
+// counts the old one again, even if no peer contacts the next process on that directory.
+func (c *Core) abandonIncarnation(err error) error {
+	if c.ending == nil {
+		c.settings.Incarnation, c.joined = c.random.Uint64()|1, true
+		c.contactEnds = 0 // this node does not count any more
+		c.endRemoved(err)
+	}
+	return c.ending
+}
+
 // noteAdded makes an empty initial member that has given its incarnation up forget that, once a leader addresses the one that
 // it has drawn since. It is then being added, and the older configurations through which it catches up say nothing about it.
 func (c *Core) noteAdded(called uint64) {

@@ -50,8 +50,8 @@ func (c *Core) ReceiveResponse(now time.Duration, e *ResponseReceived) Receipt {
 	if err != nil {
 		return Receipt{Refusal: err}
 	}
-	// A response to a vote request does not name the incarnation, because it may come from a node of another
-	// cluster. That node cannot refuse the first candidate, which has no Founding number yet.
+	// A blank in the configuration is not filled from a response to a vote request, which may come from a node of another
+	// cluster. That node cannot refuse the first candidate, which has no Founding number yet. Only the votes that elect it fill blanks.
 	_, isVote := e.Response.(*proto.VoteResponse)
 	if p != nil && p.incarnation == proto.AnyInitialMember && !isVote && incarnation > 0 && e.Term == c.currentTerm && term == c.currentTerm {
 		c.nameInitialMember(now, e.From, incarnation)

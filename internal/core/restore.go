@@ -19,7 +19,7 @@ import (
 // the same one. Nothing that follows the decision has any effect, so the snapshot may replace it. A node that lacks the
 // decision gets the snapshot from a leader, like any other.
 //
-// This file has the rules. In package driver, restore_call.go has the leader's part up to the decision, and rebuild.go the rest.
+// This file has the rules. Package driver/restoring has the leader's part up to the decision, and driver/state the rest.
 
 // Rebuilt reports that the snapshot of a restore is on disk.
 type Rebuilt struct{ proto.SnapshotMetadata }
@@ -59,12 +59,12 @@ func (c *Core) resumeLeading(now time.Duration) {
 	}
 }
 
-// mustRebuildFirst reports whether this node has won, or could win, a term after the snapshot of a restore without
+// withdrawToRebuild reports whether this node has won, or could win, a term after the snapshot of a restore without
 // having that snapshot. It must not lead then, because its entries would be more up-to-date than the snapshot.
 //
 // Only a committed decision leads to such terms, and the winner of an election has all that is committed (§3.6.3).
 // So it commits its decision, which lets it build the snapshot.
-func (c *Core) mustRebuildFirst(now time.Duration) bool {
+func (c *Core) withdrawToRebuild(now time.Duration) bool {
 	if r := c.configuration.Restore; !r.IsDecided() || c.currentTerm < r.To.Term {
 		return false
 	}
@@ -73,23 +73,6 @@ func (c *Core) mustRebuildFirst(now time.Duration) bool {
 		c.becomeFollower(now, c.currentTerm, "")
 	}
 	return c.configuration.Index <= c.commitIndex
-}
-
-// firstConfiguration returns the configuration with which a leader begins. It gives up a restore that is not
-// decided, because the rest of the state was with an earlier leader. It leaves a decision as it is, because that says
-// what the snapshot holds.
-func (c *Core) firstConfiguration() (first proto.Configuration, isNew bool) {
-	if c.configuration.Restore.IsDecided() {
-		return c.configuration, false
-	}
-	if first = c.markedIfCopy(c.namedByVoters()); first.Restore.IsUnderWay() {
-		first.Restore = proto.Restore{}
-	}
-	isNewOrAlone := c.log.Last() == BootstrapIndex || len(first.Members) == 1 // otherwise the driver waits for the word of each member
-	if first.TaggedFrom == 0 && isNewOrAlone && first.SessionNames().CanTag(c.currentTerm) {
-		first.TaggedFrom = c.log.Last() + 1
-	}
-	return first, string(first.Encode()) != string(c.configuration.Data)
 }
 
 // HasRestoredSnapshot reports whether the newest snapshot is that of a restore. It does not come from this node's

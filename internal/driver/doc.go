@@ -11,7 +11,7 @@
 //   - compare: checksums. rescue: damaged files. witness: a voter without a state.
 //   - pacing: messages that a leader saves. sleep: idle groups on hosts.
 //
-// This package only carries values between them:
+// Packages part and fitness have the values that parts share. This package only carries values between them:
 //
 //   - driver.go, advance.go: a batch of steps. core_steps.go: one step. work.go: what comes out.
 //   - events.go, receive.go, reports.go: what goes in. start.go: what a driver is given. host.go: what it has of a host.

@@ -74,10 +74,10 @@ func TestRemovedNodeWaitsForACall(t *testing.T) {
 	r.isolate("b")
 	r.pass(10 * electionTimeout)
 	r.restart("b")
-	for range 3 {
+	for _, isPreVote := range []bool{true, false, false} {
 		r.pass(2 * electionTimeout)
 		require.True(t, r.up("b"))
-		r.askVote("c", "b", proto.VoteRequest{Term: 3, PreVote: true})
+		r.askVote("c", "b", proto.VoteRequest{Term: 3, PreVote: isPreVote, LastLogIndex: 100, LastLogTerm: 2})
 	}
 	r.pass(2 * electionTimeout)
 	question := &proto.VoteRequest{Disk: proto.WhichIncarnation, Term: 3, PreVote: true}

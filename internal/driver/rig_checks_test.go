@@ -125,9 +125,9 @@ func (n *rigNode) checkApplied() {
 	}
 }
 
-// checkRequest is G8 for requests: nothing leaves that promises what the
+// admitRequest is G8 for requests: nothing leaves that promises what the
 // storage does not hold.
-func (n *rigNode) checkRequest(request core.Request) {
+func (n *rigNode) admitRequest(request core.Request) {
 	r := n.rig
 	saved := loaded(n.storage)
 	lead := func(term proto.Term) {

@@ -461,7 +461,7 @@ func (n *rigNode) advance(events []core.Event, batches []*CommandBatch) {
 		return
 	}
 	for _, request := range w.Requests {
-		n.checkRequest(request)
+		n.admitRequest(request)
 		n.trackChunk(request)
 		n.rig.put(&packet{link: link{n.id, request.To}, run: n.run, request: request.Message})
 	}
