@@ -79,7 +79,10 @@ func (d *Driver) noteCaptured(e state.Captured) {
 	}
 }
 
-// noteWritten follows the end of that job.
+// NoteProgress records how many bytes such jobs have written so far.
+func (d *Driver) NoteProgress(written int64) { d.state.NoteProgress(&d.turn, written) }
+
+// noteWritten follows the end of one.
 func (d *Driver) noteWritten(e state.Written) {
 	t := &d.turn
 	rebuilt, hasSessions := d.state.Rebuilding(t), d.state.HasSessions()

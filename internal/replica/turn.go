@@ -59,6 +59,9 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 	in.advance(d, now, &w)
 	d.AbandonIfDiverged(r.applier.claimAll, &w)
 	v := d.View()
+	if v.WritingSnapshot {
+		d.NoteProgress(r.snapshots.WrittenBytes())
+	}
 	r.lease.publish(v.LeaseEnd, v.Applied) // before anything of this step leaves
 	r.turnMeter.observe(now, &in, &w, &v, r.files)
 	r.crowd.observe(now, &w)

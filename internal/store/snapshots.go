@@ -167,7 +167,7 @@ func (s *Snapshots) Run(ctx context.Context, job proto.SnapshotJob) (e proto.Wri
 	case proto.ToFile:
 		e = s.Write(ctx, job)
 	case proto.ToBackup:
-		e.Err = copyToBackup(ctx, job)
+		e.Err = copyToBackup(ctx, job, &s.written)
 	case proto.ToChecksum:
 		e.Sum, e.Err = checksumOfView(ctx, job)
 	default:
@@ -209,7 +209,7 @@ func (s *Snapshots) check(ctx context.Context, id snapshot.ID) error {
 	return s.Files.Scrub(id, func(int) error { return ctx.Err() })
 }
 
-// WrittenBytes returns how much the views of the state machine have written into snapshots so far.
+// WrittenBytes returns how much the views of the state machine have written into snapshots and backups so far.
 func (s *Snapshots) WrittenBytes() int64 { return s.written.Load() }
 
 func (s *Snapshots) create(m proto.SnapshotMetadata) (*snapshot.Writer, error) {

@@ -57,13 +57,13 @@ func CloseView(j proto.SnapshotJob) error { return guard.Call(theView, j.View.Cl
 const theView = "the view of the state machine"
 
 // copyToBackup is writeState for a backup.
-func copyToBackup(ctx context.Context, j proto.SnapshotJob) error {
+func copyToBackup(ctx context.Context, j proto.SnapshotJob, written *atomic.Int64) error {
 	if ctx.Err() != nil { // AfterFunc would start a goroutine, which a simulation cannot repeat
 		return errors.Join(viewCancelError(ctx), CloseView(j))
 	}
 	j.Backup.Begin(j.Metadata)
 	defer context.AfterFunc(ctx, func() { j.Backup.Abort(viewCancelError(ctx)) })()
-	err := writeState(ctx, j, j.Backup)
+	err := writeState(ctx, j, countingWriter{j.Backup, written})
 	if err != nil && ctx.Err() != nil {
 		return viewCancelError(ctx) // whichever of the two is first
 	}

@@ -39,7 +39,7 @@ func (o *Owner) Rebuild(t *part.Turn) (job *RebuildJob, awaitsView bool) {
 		Metadata: proto.SnapshotMetadata{EntryID: to, Configuration: proto.ConfigurationEntry{Index: to.Index, Data: after.Encode()}},
 		First:    decision.Restore.From + 1, Last: decision.Index, Terms: t.Log().Terms(),
 	}
-	o.view = view{purpose: ForRebuild, kind: proto.ToFile, phase: open, rebuilt: &job.Metadata}
+	o.view = view{purpose: ForRebuild, kind: proto.ToFile, phase: open, movedAt: t.Now, rebuilt: &job.Metadata}
 	return job, false
 }
 

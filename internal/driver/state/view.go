@@ -74,6 +74,9 @@ type view struct {
 	to          proto.NodeID            // the follower that gets it
 	rebuilt     *proto.SnapshotMetadata // of the snapshot that takes its place
 	hasSessions bool
+
+	written int64         // see [Owner.NoteProgress]
+	movedAt time.Duration // when its job began, or last wrote something
 }
 
 type phase uint8
@@ -151,7 +154,7 @@ func (o *Owner) NoteCaptured(t *part.Turn, e Captured) Purpose {
 	if e.Err != nil {
 		return o.NoteWritten(t, Written{Err: e.Err})
 	}
-	o.view.phase, o.view.hasSessions = open, len(e.Job.Metadata.Sessions) > 0
+	o.view.phase, o.view.movedAt, o.view.hasSessions = open, t.Now, len(e.Job.Metadata.Sessions) > 0
 	return o.view.purpose
 }
 

@@ -2,6 +2,7 @@ package snapshots_test
 
 import (
 	"context"
+	"io"
 	"testing"
 	"time"
 
@@ -46,6 +47,36 @@ func TestLeaderThatCannotReadItsStateHandsOver(t *testing.T) {
 				time.Sleep(100 * electionTimeout)
 				require.True(t, c.IsLeader("b"), "a is preferred in vain")
 				c.Eventually(200*electionTimeout, "the return of a", func() bool { return c.IsLeader("a") })
+			})
+		})
+	}
+}
+
+// The view is taken by a snapshot or a backup that a caller has asked for.
+func TestLeaderWhoseViewIsTakenHandsOverUnlessThatMoves(t *testing.T) {
+	t.Parallel()
+	snapshot := func(ctx context.Context, n *raft.Node) { _, _ = n.TakeSnapshot(ctx) }
+	backup := func(ctx context.Context, n *raft.Node) { _, _ = n.Backup(ctx, io.Discard) }
+	slowly := func(ctx context.Context, _ int) error { return fixture.Sleep(ctx, 10*electionTimeout) }
+	for name, test := range map[string]struct {
+		call   func(context.Context, *raft.Node)
+		write  fixture.PieceHook
+		leader raft.NodeID
+	}{
+		"a snapshot hangs":   {snapshot, blockAt(3, nil), "b"},
+		"a backup hangs":     {backup, blockAt(3, nil), "b"},
+		"a snapshot is slow": {snapshot, slowly, "a"},
+		"a backup is slow":   {backup, slowly, "a"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inStreamCluster(t, nil, func(t *testing.T, c streamCluster) {
+				c.leaveBehind("c")
+				c.Database("a").OnWrite(test.write)
+				go test.call(t.Context(), c.Node("a"))
+				c.Start("c")
+				time.Sleep(60 * electionTimeout)
+				require.Equal(t, test.leader, c.Leader())
+				require.Equal(t, test.leader == "b", c.Database("c").Count() == c.Database("b").Count())
 			})
 		})
 	}
