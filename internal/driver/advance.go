@@ -119,10 +119,10 @@ func (d *Driver) advanceLog() {
 	t := &d.turn
 	if t.Leads() {
 		d.leading.Time(t, d.load())
-	}
-	if mark := d.witness.NextMark(t, int64(d.settings.MaxUnappliedBytes), d.room.Waiting()); mark != nil {
-		d.submit(core.CommandsProposed{Count: 1, Body: mark})
-		d.witness.Follow(t)
+		if mark := d.witness.NextMark(t, int64(d.settings.MaxUnappliedBytes), d.room.Waiting()); mark != nil {
+			d.submit(core.CommandsProposed{Count: 1, Body: mark})
+			d.witness.Follow(t)
+		}
 	}
 	d.room.Advance(d.spaceFacts())
 	d.feed.Advance(t, d.settings.MaxApplyBytes)
@@ -212,11 +212,13 @@ func (d *Driver) handOut() {
 // finishSteps has the core send each follower what has become due.
 func (d *Driver) finishSteps() {
 	t, w := &d.turn, &d.work
-	for _, p := range t.Followers {
-		d.advanceCatchUp(p)
+	if t.Leads() {
+		for _, p := range t.Followers {
+			d.advanceCatchUp(p)
+		}
+		d.pace.ReleaseSpare(t)
+		d.limitFollowers()
 	}
-	d.pace.ReleaseSpare(t)
-	d.limitFollowers()
 	d.prepareCore()
 	w.ImmediateEffects = d.core.Finish(t.Now)
 	if t.Leads() {

@@ -99,11 +99,14 @@ func (d *Driver) hasListened() bool {
 func (d *Driver) stateFacts() *state.Facts {
 	t, f := &d.turn, &d.forState
 	f.Turn, f.Pressure = t, d.room.Pressure(t, d.state.Stored(t))
-	f.Claims = d.catchUp.AddClaims(f.Claims[:0], t, d.room.Disk().Share.IsLong)
-	f.Claims = d.feed.AddClaims(d.pace.AddClaims(f.Claims), t)
+	f.Claims, f.StreamTo = d.feed.AddClaims(f.Claims[:0], t), ""
+	if t.Leads() {
+		f.Claims = d.pace.AddClaims(d.catchUp.AddClaims(f.Claims, t, d.room.Disk().Share.IsLong))
+		f.StreamTo = catchup.NextForView(t)
+	}
 	f.WantsChecksum, f.ChecksumNeedsView = d.comparison.WantsChecksum(t)
 	f.WantsRescue, f.RescueIsAwaited = d.damage.WantsSnapshot(t), d.damage.IsAwaited()
-	f.StreamTo, f.RestoreHasBegun = catchup.NextForView(t), d.restore.HasBegun()
+	f.RestoreHasBegun = d.restore.HasBegun()
 	f.RepeatsAreSaved = d.feed.AreRepeatsSaved(t) || d.room.WriteWaits() // that write may wait for the very capture
 	return f
 }

@@ -16,19 +16,21 @@ func (d *Driver) need() part.Need {
 	isDone := t.Finished() == t.Log().Last() && t.Applied == t.Commit()
 	n.IsUnsettled = !isDone || t.Ending() != nil || !t.IsConfigurationFinal() || t.Restore().IsUnderWay()
 	n.HasWork = t.IsWriting() || t.Incoming() != nil || t.HoldsVotes() || d.sleep.HasRollCalls()
-	d.pace.AddNeed(&n)
 	d.state.AddNeed(t, &n)
 	d.room.AddNeed(&n)
 	d.reads.AddNeed(&n)
 	d.leading.AddNeed(t, &n)
-	d.catchUp.AddNeed(t, &n)
 	d.members.AddNeed(t, &n)
 	d.peers.AddNeed(t, &n)
 	d.feed.AddNeed(t, &n)
 	d.restore.AddNeed(t, &n)
 	d.comparison.AddNeed(t, &n)
-	if t.IsAsleep && t.Leads() {
-		d.leading.AddSleeperNeed(d.leadingFacts(), &n)
+	if t.Leads() {
+		d.pace.AddNeed(&n)
+		d.catchUp.AddNeed(t, &n)
+		if t.IsAsleep {
+			d.leading.AddSleeperNeed(d.leadingFacts(), &n)
+		}
 	}
 	return n
 }

@@ -59,6 +59,8 @@ func (d *Damage) NoteRepairAsked(isUnderWay bool) { d.asksForRepair = isUnderWay
 // penalty, so the leader makes a good copy if none is left. A state that may be wrong is no better than a damaged log.
 func (d *Damage) Advance(t *part.Turn, handedOut proto.Index) Reads {
 	switch {
+	case d.upTo == 0 && len(d.reads) == 0:
+		return Reads{}
 	case d.upTo == 0 || d.hasBegun || t.WithholdsState() || t.IsWitness():
 	case isInEveryMajority(t):
 		d.begin(t, "no majority is possible without this node")
