@@ -188,9 +188,10 @@ func (r *Replica) updateShare(now time.Duration) {
 }
 
 func (r *Replica) runNextWrite() {
-	if job := r.share.nextWrite; job != nil {
-		r.share.nextWrite = nil
-		r.env.Run(*job)
+	if s := r.share; s != nil && s.nextWrite != nil {
+		job := *s.nextWrite
+		s.nextWrite = nil
+		r.env.Run(job)
 	}
 }
 

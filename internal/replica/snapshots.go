@@ -27,6 +27,7 @@ func (r *Replica) executeSnapshotWork(w *driver.Work) {
 	}
 	if w.CancelsView || w.Apply != nil && w.Apply.Restore != (proto.EntryID{}) {
 		r.cancelView(snapshot.ErrNotNewer) // the restore may need the place of the view
+		r.runNextWrite()                   // it only closes its view now, which needs no slot
 	}
 	if w.Useless != nil {
 		r.removeUseless(*w.Useless)

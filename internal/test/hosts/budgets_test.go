@@ -1,6 +1,7 @@
 package hosts_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -494,6 +495,49 @@ func TestSlowCaptureGivesUpItsSlotAndWaitsForAnother(t *testing.T) {
 			}
 		})
 	}
+}
+
+// steadyWriter is a state machine whose views write until they are cancelled.
+type steadyWriter struct {
+	slowState
+	captureTime time.Duration
+}
+
+func (s *steadyWriter) CaptureSnapshot() (raft.SnapshotView, error) {
+	time.Sleep(s.captureTime)
+	return s, nil
+}
+
+func (*steadyWriter) WriteTo(ctx context.Context, w io.Writer) (err error) {
+	for err == nil {
+		if _, err = w.Write([]byte{0}); err == nil {
+			err = fixture.Sleep(ctx, electionTimeout)
+		}
+	}
+	return err
+}
+
+func (*steadyWriter) CheckBackup(context.Context, io.Reader) (raft.Index, error) { return 0, nil }
+
+func TestRestoreCancelsASnapshotThatWaitsForASlot(t *testing.T) {
+	t.Parallel()
+	o := options{open: func(_ raft.NodeID, group raft.GroupID, _ *raft.Config, _ *recorder) (raft.StateMachine, error) {
+		if group == 1 {
+			return &steadyWriter{captureTime: slowCaptureTime}, nil
+		}
+		return new(steadyWriter), nil
+	}}
+	inBubble(t, 1, o, func(t *testing.T, f *fleet) {
+		for _, group := range f.foundAlone(5) {
+			go func() { _, _ = f.node("a", group).TakeSnapshot(t.Context()) }()
+			time.Sleep(time.Millisecond)
+		}
+		time.Sleep(2 * slowCaptureTime)
+		var backup bytes.Buffer
+		require.NoError(t, raft.WriteBackup(&backup, raft.EntryID{Index: 1, Term: 1}, new(bytes.Buffer)))
+		_, err := f.node("a", 1).Restore(fixture.TimeoutContext(t), &backup)
+		require.NoError(t, err)
+	})
 }
 
 // gatedFirstGroup makes each Apply of group 1 pass a gate.
