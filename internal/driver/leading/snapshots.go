@@ -20,7 +20,9 @@ func obstacle(f *Facts, p *part.Follower) string {
 		return "the state is not being read any further"
 	case sent != nil:
 		return sent.LastError()
-	case f.Snapshot().Index < f.Log().Compacted().Index: // no file will do
+	case f.IsRestoring && f.Commit() == f.Log().Last(): // checking a backup may take long, and the restore brings a file
+		return ""
+	case f.Snapshot().Index < max(1, f.Log().Compacted().Index): // no file will do
 		return f.ViewObstacle
 	default:
 		return ""

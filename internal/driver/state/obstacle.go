@@ -7,8 +7,8 @@ func (o *Owner) Obstacle(t *part.Turn) string {
 	switch {
 	case o.Hangs(t):
 		return "the state machine hangs"
-	case o.IsWriting() && t.Now >= o.view.movedAt+t.StallTime():
-		return "the state is not being written any further"
+	case (o.IsWriting() || o.view.phase == closing) && t.Now >= o.view.movedAt+t.StallTime():
+		return "the last view neither writes nor ends"
 	case o.pausesBriefly(t):
 		return o.lastError
 	default:

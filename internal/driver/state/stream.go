@@ -95,7 +95,7 @@ func (o *Owner) AdvanceStream(t *part.Turn) (closes bool, spoolBytes int) {
 		return false, 0
 	}
 	if p := t.Follower(o.view.to); p == nil || p.Transfer() == nil || !p.Transfer().IsStreamed() {
-		o.view.phase = closing
+		o.view.phase, o.view.movedAt = closing, t.Now
 		return true, 0
 	}
 	if s := &o.stream; s.spooling == 0 && s.spooled != s.views && o.hasTaken(t, t.ElectionTimeout()) {

@@ -76,7 +76,7 @@ type view struct {
 	hasSessions bool
 
 	written int64         // see [Owner.NoteProgress]
-	movedAt time.Duration // when its job began, or last wrote something
+	movedAt time.Duration // when its job began, last wrote something, or was told to end
 }
 
 type phase uint8

@@ -1,6 +1,7 @@
 package snapshots_test
 
 import (
+	"bytes"
 	"context"
 	"io"
 	"testing"
@@ -115,5 +116,66 @@ func TestViewsThatAreSlowToBeginGetTheirTime(t *testing.T) {
 		c.leaveBehind("c")
 		c.Start("c")
 		c.Eventually(1000*electionTimeout, "its state", func() bool { return c.Database("c").Count() == c.Database("a").Count() })
+	})
+}
+
+// The leader has its whole log, so only the request of the follower calls for a snapshot.
+func TestLeaderThatCannotReplaceAPartialStateHandsOver(t *testing.T) {
+	t.Parallel()
+	repairing := func(o *fixture.Options) { o.Configure = fixture.Repairing(t).Configure }
+	inStreamCluster(t, repairing, func(t *testing.T, c streamCluster) {
+		c.Database("a").OnWrite(failToWrite)
+		c.Stop("c")
+		c.Database("c").SetPartial()
+		c.Start("c")
+		c.Eventually(time.Minute, "b leads", func() bool { return c.IsLeader("b") })
+		c.awaitState("c")
+	})
+}
+
+// The view ignores its context, so it is still open when its node leads again.
+func TestLeaderWhoseLastViewNeverEndsHandsOver(t *testing.T) {
+	t.Parallel()
+	inStreamCluster(t, nil, func(t *testing.T, c streamCluster) {
+		released := make(chan struct{})
+		defer close(released)
+		c.Database("a").OnWrite(func(context.Context, int) error { <-released; return nil })
+		for range 2 {
+			c.MakeLeader("a")
+			c.leaveBehind("c")
+			c.Start("c")
+			c.Eventually(50*electionTimeout, "b leads", func() bool { return c.IsLeader("b") })
+			c.awaitState("c")
+			c.AwaitReady("c")
+		}
+	})
+}
+
+// slowChecker takes longer to check a backup than a leader bears with a state machine that hangs.
+type slowChecker struct{ *fixture.Database }
+
+func (slowChecker) CheckBackup(ctx context.Context, _ io.Reader) (raft.Index, error) {
+	return 0, fixture.Sleep(ctx, 100*electionTimeout)
+}
+
+func TestLeaderStaysWhileItChecksABackup(t *testing.T) {
+	t.Parallel()
+	checking := func(o *fixture.Options) {
+		database := o.Machine
+		o.Machine = func(id raft.NodeID) raft.StateMachine { return slowChecker{database(id).(*fixture.Database)} }
+	}
+	inStreamCluster(t, checking, func(t *testing.T, c streamCluster) {
+		c.leaveBehind("c")
+		var backup bytes.Buffer
+		_, err := c.Node("a").Backup(t.Context(), &backup)
+		require.NoError(t, err)
+		restored := make(chan error)
+		go func() {
+			_, err := c.Node("a").Restore(t.Context(), &backup)
+			restored <- err
+		}()
+		time.Sleep(2 * electionTimeout)
+		c.Start("c")
+		require.NoError(t, <-restored)
 	})
 }
