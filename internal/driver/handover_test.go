@@ -26,6 +26,23 @@ func withDamagedLeader(t *testing.T, also ...core.Event) *rig {
 	return r
 }
 
+// No snapshot can take the place of an entry that is not committed, so a further one is of no use.
+func TestLeaderStopsIfItsOnlyCopyOfAnEntryIsDamaged(t *testing.T) {
+	r := newTunedCluster(t, "a b", func(s *core.Settings) { s.Repairs = true })
+	r.elect("a")
+	r.propose("a", "committed")
+	r.takeSnapshot("a")
+	r.isolate("b")
+	r.propose("a", "x")
+	r.restart("a")
+	r.drain()
+	r.node("a").readErr = proto.ErrCorrupt
+	r.heal()
+	r.elect("a")
+	r.pass(25 * electionTimeout)
+	require.ErrorIs(t, r.node("a").failure, proto.ErrCorrupt)
+}
+
 func TestAttemptPausesEveryReasonThatApplies(t *testing.T) {
 	r := withDamagedLeader(t, rescue.RepairAsked{IsUnderWay: true}) // that makes it unready too
 	r.pass(12 * electionTimeout)

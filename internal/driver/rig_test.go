@@ -2,6 +2,7 @@ package driver
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/core/raftlog"
+	"github.com/raft/raft/internal/driver/rescue"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/session"
 	"github.com/raft/raft/internal/store"
@@ -537,7 +539,11 @@ func (r *rig) read(id proto.NodeID) {
 	first := n.reads[0]
 	n.reads = n.reads[1:]
 	entries, err := n.Entries(first.First, first.Last, first.MaxBytes)
-	n.advance([]core.Event{core.EntriesRead{LogRead: first, Entries: entries, Err: err}}, nil)
+	var read core.Event = core.EntriesRead{LogRead: first, Entries: entries, Err: err}
+	if errors.Is(err, proto.ErrCorrupt) {
+		read = rescue.ReadDamaged{Read: read}
+	}
+	n.advance([]core.Event{read}, nil)
 }
 
 // A node of the rig is the Storage that its applier reads from.

@@ -24,7 +24,7 @@ type failedRead struct {
 	read       core.Event
 	since      time.Duration
 	until      time.Duration // it waits for another leader until then, and afterwards for a rescue or for the word of a majority
-	isReplaced bool          // by a rescue
+	isReplaced bool          // its file, by a rescue
 }
 
 // Reads says what becomes of failed reads.

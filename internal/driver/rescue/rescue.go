@@ -118,8 +118,7 @@ func (d *Damage) WantsSnapshot(t *part.Turn) bool {
 func (d *Damage) NoteSaved() (dropsLog bool) {
 	d.isSaved = true
 	for i := range d.reads {
-		_, isOfFile := d.reads[i].read.(core.ChunkRead) // the new file may have the index of the damaged one
-		d.reads[i].isReplaced = isOfFile || d.hasBegun
+		_, d.reads[i].isReplaced = d.reads[i].read.(core.ChunkRead) // the new file may have the index of the damaged one
 	}
 	return d.hasBegun
 }
