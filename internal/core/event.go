@@ -59,6 +59,7 @@ type (
 	// ResponseReceived carries a peer's response to a request of this node, or the reason why none arrived.
 	ResponseReceived struct {
 		From     proto.NodeID
+		Address  string             // to which the request went; "" for an AppendEntries
 		Term     proto.Term         // of the request
 		Request  proto.PeerRequest  // nil for an AppendEntries
 		Response proto.PeerResponse // nil if Err is set

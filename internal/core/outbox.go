@@ -33,6 +33,7 @@ type Request struct {
 	promise promise
 
 	Timeout time.Duration // how long to wait for the answer to entries and chunks
+	Address string        // where it goes; the replica fills that in
 }
 
 // Reply is the answer to a peer's request.

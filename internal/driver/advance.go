@@ -235,8 +235,8 @@ func (d *Driver) finishSteps() {
 	d.state.NoteAwaited(w.WantsSnapshot)
 }
 
-// UpdateAddresses returns the addresses that the transport is to use, or nil if it has them already.
-func (d *Driver) UpdateAddresses() map[proto.NodeID]string {
+// UpdateAddresses returns where the peers may listen, or nil if that has not changed.
+func (d *Driver) UpdateAddresses() map[proto.NodeID]proto.Candidates {
 	if !d.peers.IsOutdated(&d.turn, d.members.Revision()) {
 		return nil
 	}

@@ -148,10 +148,6 @@ func (d *Driver) handle(event core.Event) {
 		d.leading.Request(t, e)
 		d.resumeTransfer()
 
-	case peers.JoinAsked:
-		d.peers.NoteJoinAsked(t, e)
-	case peers.AddressInUse:
-		d.peers.NoteInUse(e)
 	case peers.InitialMembersNamed:
 		d.peers.NoteInitialMembers(e.Members)
 	case peers.OtherClustersFound:

@@ -132,18 +132,8 @@ func (d *Driver) advanceSleep() {
 
 // leadIdly reports whether this leader sleeps.
 func (d *Driver) leadIdly() bool {
-	t, places := &d.turn, make([]part.Whereabouts, 0, 8) // on the stack
-	for _, p := range t.Followers {
-		places = append(places, d.peers.Whereabouts(p.ID()))
-	}
-	kind, version, isKnown := d.members.Support(t.Configuration().Index)
-	isAsleep := d.sleep.Lead(t, sleep.Support{Kind: kind, Version: version, IsKnown: isKnown}, places)
-	for _, p := range t.Followers {
-		if d.sleep.IsLeftOut(p.ID()) {
-			d.peers.EndSearch(p.ID())
-		}
-	}
-	return isAsleep
+	kind, version, isKnown := d.members.Support(d.turn.Configuration().Index)
+	return d.sleep.Lead(&d.turn, sleep.Support{Kind: kind, Version: version, IsKnown: isKnown})
 }
 
 // followSleep records which followers get no heartbeats.

@@ -6,6 +6,7 @@ import (
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver/pacing"
 	"github.com/raft/raft/internal/driver/part"
+	"github.com/raft/raft/internal/driver/sleep"
 	"github.com/raft/raft/internal/proto/finding"
 )
 
@@ -57,7 +58,7 @@ func (d *Driver) idleUntil() time.Duration {
 		return 0
 	}
 	for _, p := range t.Followers {
-		until = min(until, d.sleep.PulsesSufficeUntil(t, p, d.awaitsHost(p)))
+		until = min(until, d.sleep.PulsesSufficeUntil(t, p, sleep.AwaitsHost(t, p)))
 	}
 	return min(until, t.Now+t.ElectionTimeout())
 }

@@ -7,7 +7,6 @@ import (
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver/leading"
 	"github.com/raft/raft/internal/driver/membership"
-	"github.com/raft/raft/internal/driver/part"
 	"github.com/raft/raft/internal/driver/sleep"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/finding"
@@ -46,7 +45,7 @@ func (d *Driver) setConditions() {
 func (d *Driver) limitFollowers() {
 	t := &d.turn
 	for _, p := range t.Followers {
-		limit, awaitsHost := d.pace.Limit(t, p), d.awaitsHost(p)
+		limit, awaitsHost := d.pace.Limit(t, p), sleep.AwaitsHost(t, p)
 		if d.sleep.RestsUntil(p.ID()) > 0 || awaitsHost {
 			limit.SendAt = core.Never
 		}
@@ -61,8 +60,4 @@ func (d *Driver) limitFollowers() {
 		}
 		d.core.SetLimit(p.Progress, limit)
 	}
-}
-
-func (d *Driver) awaitsHost(p *part.Follower) bool {
-	return sleep.AwaitsHost(&d.turn, p) && d.peers.Whereabouts(p.ID()).HasOneAddress
 }

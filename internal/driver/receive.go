@@ -231,9 +231,7 @@ func (d *Driver) receiveResult(e *core.ResponseReceived) {
 	case isCall:
 		d.reads.Answered(d.readFacts(), call, e)
 	case proto.AsksForIncarnation(e.Request):
-		if isOfSlot := d.members.Answered(d.memberFacts(), vote.LastLogIndex, e, d.peers.Logged(e.From)); isOfSlot {
-			d.peers.NoteResult(e.From, e.Err)
-		}
+		d.members.Answered(d.memberFacts(), vote.LastLogIndex, e)
 		d.changeMembers()
 	case e.Response != nil:
 		d.receiveResponse(e)
@@ -241,7 +239,6 @@ func (d *Driver) receiveResult(e *core.ResponseReceived) {
 		d.report(e)
 		d.peers.NoteVoteFailed(t, e)
 	case isBeat:
-		d.peers.NoteResult(e.From, e.Err)
 		d.noteRefusal(e.From, e.Err)
 		noteFailure(t, e.From, e.Term)
 		d.report(e)

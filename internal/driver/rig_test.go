@@ -134,7 +134,7 @@ type rigNode struct {
 
 	frozen bool // the process is paused: it gets no events and no ticks
 
-	addresses      map[proto.NodeID]string // of the others, as its transport was told
+	addresses      map[proto.NodeID]proto.Candidates // of the others, as it has named them
 	failure        error
 	logLines       []core.LogLine
 	lastInspection *inspection // at the last inspection

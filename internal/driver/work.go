@@ -16,7 +16,7 @@ import (
 type Work struct {
 	core.ImmediateEffects
 	core.Messages
-	Peers   map[proto.NodeID]string // the addresses of other nodes; nil: unchanged
+	Peers   map[proto.NodeID]proto.Candidates // where other nodes may listen; nil: unchanged
 	Notices []proto.RoutedNotice
 
 	Save        *proto.SaveBatch

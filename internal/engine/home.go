@@ -34,8 +34,8 @@ type home interface {
 	stopListening(ctx context.Context, cause error) error
 	// configuredPeers returns the addresses that the user has given for this start.
 	configuredPeers() map[proto.NodeID]string
-	// setPeers returns once the transport has the addresses.
-	setPeers(map[proto.NodeID]string)
+	// addresses returns the feed of the transport.
+	addresses() *addressFeed
 	directory() replica.Directory
 	// prepareScrub makes sure that the node's scrubber runs.
 	prepareScrub()
@@ -47,13 +47,9 @@ type home interface {
 	endDisk()
 	awaitSave()
 	save(proto.SaveBatch)
-	// updatePeers returns a channel that is closed once the transport has the addresses, or nil.
-	updatePeers(map[proto.NodeID]string) <-chan struct{}
 	// watchLeader has the end of a leader's process reported to the replica, until stop is called.
 	watchLeader(tcp *transport.TCP, term proto.Term, leader proto.NodeID, incarnation uint64) (stop func())
 
-	// noteResult records how a call to a peer has ended. Any goroutine may call it.
-	noteResult(peer proto.NodeID, timeout time.Duration, err error)
 	// end is the last call, with the result of Run.
 	end(err error)
 }
@@ -62,14 +58,14 @@ type home interface {
 type startedDisk struct {
 	fingerprint [16]byte
 	incarnation uint64
-	peers       map[proto.NodeID]string
 }
 
 // addressFeed passes the addresses of peers to a transport in the background, because a user's transport may take long.
 type addressFeed struct {
-	mu    sync.Mutex       // held while sending
-	books chan addressBook // the newest one, until the transport has it
-	seen  chan struct{}    // of the newest one; nil before the first
+	mu       sync.Mutex       // held while sending
+	books    chan addressBook // the newest one, until the transport has it
+	seen     chan struct{}    // of the newest one; nil before the first
+	isClosed bool             // late results of calls may still change an address
 }
 
 // addressBook says where other nodes listen.
@@ -84,6 +80,9 @@ func newAddressFeed() *addressFeed { return &addressFeed{books: make(chan addres
 func (f *addressFeed) send(peers map[proto.NodeID]string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if f.isClosed {
+		return
+	}
 	select {
 	case <-f.books: // its waiters get these addresses instead
 	default:
@@ -99,14 +98,31 @@ func (f *addressFeed) delivered() <-chan struct{} {
 	return f.seen
 }
 
-// run calls update until the feed is closed. Once ctx has ended it drops the addresses.
-func (f *addressFeed) run(ctx context.Context, update func(map[proto.NodeID]string)) {
-	for book := range f.books {
-		if ctx.Err() == nil {
-			update(book.peers)
+// await returns once that channel is closed, or ctx has ended.
+func (f *addressFeed) await(ctx context.Context) {
+	if delivered := f.delivered(); delivered != nil {
+		select {
+		case <-delivered:
+		case <-ctx.Done():
 		}
-		close(book.seen)
 	}
 }
 
-func (f *addressFeed) close() { close(f.books) }
+// run calls update until the feed is closed. Once ctx has ended it drops the addresses.
+func (f *addressFeed) run(ctx context.Context, update func(map[proto.NodeID]string)) {
+	for book := range f.books {
+		func() {
+			defer close(book.seen) // also if the transport ends this goroutine
+			if ctx.Err() == nil {
+				update(book.peers)
+			}
+		}()
+	}
+}
+
+func (f *addressFeed) close() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.isClosed = true
+	close(f.books)
+}

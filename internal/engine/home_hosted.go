@@ -92,7 +92,8 @@ func (h *hostedHome) askInitialMembers() []error {
 	if len(questions) == 0 {
 		return nil
 	}
-	h.setPeers(h.tenant.Peers())
+	h.tenant.Routes.Name(proto.OnlyAt(h.tenant.Peers()))
+	h.host.feed.await(h.host.ctx)
 	ctx, cancel := context.WithTimeout(h.host.ctx, h.host.settings.HeartbeatInterval)
 	defer cancel()
 	var calls sync.WaitGroup
@@ -175,19 +176,7 @@ func (h *hostedHome) configuredPeers() map[proto.NodeID]string {
 	return h.host.settings.Peers
 }
 
-func (h *hostedHome) setPeers(peers map[proto.NodeID]string) {
-	if delivered := h.updatePeers(peers); delivered != nil {
-		select {
-		case <-delivered:
-		case <-h.host.ctx.Done():
-		}
-	}
-}
-
-func (h *hostedHome) updatePeers(peers map[proto.NodeID]string) <-chan struct{} {
-	h.tenant.UpdatePeers(peers)
-	return h.host.feed.delivered()
-}
+func (h *hostedHome) addresses() *addressFeed { return h.host.feed }
 
 func (h *hostedHome) watchLeader(tcp *transport.TCP, term proto.Term, leader proto.NodeID, _ uint64) (stop func()) {
 	return h.host.watches.add(h.host.ctx, tcp, leader, h.node.Replica, term)
@@ -196,9 +185,6 @@ func (h *hostedHome) watchLeader(tcp *transport.TCP, term proto.Term, leader pro
 func (h *hostedHome) epoch() time.Time           { return h.host.epoch }
 func (h *hostedHome) save(batch proto.SaveBatch) { h.tenant.BeginSave(batch, h.saved) }
 func (h *hostedHome) awaitSave()                 { h.tenant.AwaitSave() }
-func (h *hostedHome) noteResult(peer proto.NodeID, timeout time.Duration, err error) {
-	h.host.shared.NoteResult(peer, timeout, err)
-}
 
 func (h *hostedHome) end(err error) {
 	h.tenant.End(err)

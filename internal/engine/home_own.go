@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"go.uber.org/zap/zapcore"
@@ -21,10 +22,11 @@ type ownHome struct {
 	dataDir   *store.DiskStorage // nil with raft.Config.Storage, and while it is closed
 	listening bool               // the transport serves
 	warner    listenWarner
+	feed      *addressFeed
+	feeding   sync.Once // starts the feeder
+	feeder    sync.WaitGroup
 
-	// Made anew for each disk.
-	saves chan proto.SaveBatch // one at a time
-	feed  *addressFeed
+	saves chan proto.SaveBatch // one at a time; made anew for each disk
 }
 
 func (h *ownHome) directory() replica.Directory {
@@ -40,6 +42,7 @@ func (h *ownHome) checkTransport(ctx context.Context, members []proto.Member) er
 }
 
 func (h *ownHome) openStorage() (_ store.Storage, returning *proto.Ticket, err error) {
+	h.feeding.Do(func() { h.feeder.Go(h.feedAddresses) })
 	c := &h.node.settings
 	if c.Storage != nil {
 		return store.Guarded(c.Storage), nil, nil
@@ -80,7 +83,7 @@ func (h *ownHome) listen(disk *startedDisk) error {
 		if tcp != nil {
 			tcp.Connections.SetIncarnation(disk.incarnation) // after a repair it has another incarnation
 		}
-		h.warner.check(&n.settings, n.transport, n.log, disk.peers)
+		h.warner.check(&n.settings, n.transport, n.log, n.Replica.Routes.Choice())
 	}
 	return nil
 }
@@ -96,6 +99,8 @@ func (h *ownHome) stopListening(ctx context.Context, cause error) error {
 		case <-ctx.Done():
 		}
 	}
+	h.feed.close()
+	h.feeder.Wait()
 	return h.node.transport.Close()
 }
 
@@ -105,17 +110,11 @@ func (h *ownHome) newRunner(l *loop) runner {
 
 func (h *ownHome) beginDisk() {
 	n, l := h.node, h.node.loop
-	h.saves, h.feed = make(chan proto.SaveBatch, 1), newAddressFeed()
+	h.saves = make(chan proto.SaveBatch, 1)
 	l.workers.Go(func() { // the disk writer
 		for batch := range h.saves {
 			n.Replica.Saved(n.storage.Save(batch))
 		}
-	})
-	l.workers.Go(func() {
-		h.feed.run(l.ctx, func(peers map[proto.NodeID]string) {
-			n.transport.UpdatePeers(peers)
-			h.warner.check(&n.settings, n.transport, n.log, peers)
-		})
 	})
 	l.workers.Go(l.scrub)
 	if dataDir := h.dataDir; dataDir != nil {
@@ -123,19 +122,19 @@ func (h *ownHome) beginDisk() {
 	}
 }
 
-func (h *ownHome) endDisk() {
-	close(h.saves)
-	h.feed.close()
-}
-
+func (h *ownHome) endDisk()                                 { close(h.saves) }
 func (h *ownHome) save(batch proto.SaveBatch)               { h.saves <- batch }
 func (h *ownHome) configuredPeers() map[proto.NodeID]string { return h.node.settings.Peers }
 
-func (h *ownHome) setPeers(peers map[proto.NodeID]string) { h.node.transport.UpdatePeers(peers) }
+func (h *ownHome) addresses() *addressFeed { return h.feed }
 
-func (h *ownHome) updatePeers(peers map[proto.NodeID]string) <-chan struct{} {
-	h.feed.send(peers)
-	return h.feed.delivered()
+// feedAddresses passes them to the transport until the node stops listening, also between two disks.
+func (h *ownHome) feedAddresses() {
+	n := h.node
+	h.feed.run(context.Background(), func(peers map[proto.NodeID]string) {
+		n.transport.UpdatePeers(peers)
+		h.warner.check(&n.settings, n.transport, n.log, peers)
+	})
 }
 
 func (h *ownHome) watchLeader(tcp *transport.TCP, term proto.Term, leader proto.NodeID, incarnation uint64) (stop func()) {
@@ -148,12 +147,11 @@ func (h *ownHome) watchLeader(tcp *transport.TCP, term proto.Term, leader proto.
 	return cancel
 }
 
-// The disk writer and the scrubber are workers of the loop, and the replica alone chooses the addresses.
+// The disk writer and the scrubber are workers of the loop.
 
-func (h *ownHome) awaitSave()                                    {}
-func (h *ownHome) prepareScrub()                                 {}
-func (h *ownHome) noteResult(proto.NodeID, time.Duration, error) {}
-func (h *ownHome) end(error)                                     {}
+func (h *ownHome) awaitSave()    {}
+func (h *ownHome) prepareScrub() {}
+func (h *ownHome) end(error)     {}
 
 func (*ownHome) epoch() time.Time { return time.Now() }
 

@@ -166,10 +166,12 @@ func (l *loop) Run(j replica.Job) {
 	group.Go(func() { l.replica.Post(j.Do()) })
 }
 
-// UpdatePeers passes the addresses of other nodes to the transport, in the background. Only the requests of the same turn
-// wait for that.
-func (l *loop) UpdatePeers(peers map[proto.NodeID]string) {
-	l.newBook = l.home.updatePeers(peers)
+// UpdatePeers passes the addresses of other nodes to the transport, in the background.
+func (l *loop) UpdatePeers(peers map[proto.NodeID]string) { l.home.addresses().send(peers) }
+
+// NamePeers has only the requests of the same turn wait for that.
+func (l *loop) NamePeers(peers map[proto.NodeID]proto.Candidates) {
+	l.newBook = l.home.addresses().delivered()
 	l.forgetSenders(peers)
 }
 
@@ -202,8 +204,8 @@ func (l *loop) CallBack(done replica.Caller, result proto.Result, err error) {
 func (l *loop) Call(ctx context.Context, a procedure.AskPeer, done func(*proto.ForwardResponse, error)) {
 	transport, peer := l.node.transport, a.Request.To
 	l.calls.Go(func() {
-		if a.Address != "" { // no worker tells the transport between two disks
-			l.node.home.setPeers(map[proto.NodeID]string{peer: a.Address})
+		if a.Address != "" {
+			l.home.addresses().await(ctx)
 		}
 		asking, cancel := withoutCause(ctx, a.Timeout)
 		defer cancel()
@@ -211,7 +213,6 @@ func (l *loop) Call(ctx context.Context, a procedure.AskPeer, done func(*proto.F
 		if deadline, ok := ctx.Deadline(); ok && err != nil && !time.Now().Before(deadline) {
 			<-ctx.Done() // the call had the same deadline, and its timer may fire first
 		}
-		l.node.home.noteResult(peer, a.Timeout, err)
 		response, _ := answer.(*proto.ForwardResponse)
 		done(response, err)
 	})

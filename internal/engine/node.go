@@ -79,7 +79,7 @@ type NodeMaker func(Parts, *transport.Transport) *Node
 
 // NewNode returns a node that has its own storage, and owns t.
 func NewNode(parts Parts, t *transport.Transport) *Node {
-	home := new(ownHome)
+	home := &ownHome{feed: newAddressFeed()}
 	home.node = newNode(parts, t, home)
 	t.SetOwner(home.node.Replica.ReportPanic)
 	return home.node

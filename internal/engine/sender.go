@@ -53,7 +53,7 @@ func (l *loop) sender(id proto.NodeID) *sender {
 }
 
 // forgetSenders removes the senders of nodes that are not among peers.
-func (l *loop) forgetSenders(peers map[proto.NodeID]string) {
+func (l *loop) forgetSenders(peers map[proto.NodeID]proto.Candidates) {
 	l.senders = slices.DeleteFunc(l.senders, func(s *sender) bool {
 		_, stays := peers[s.peer]
 		if !stays {
@@ -129,12 +129,7 @@ func (s *sender) backOffError(isBulk bool) error {
 
 // ask sends a request, and posts the answer.
 func (s *sender) ask(r replica.Request) {
-	s.start(r.Message, r.Timeout, func(response proto.PeerResponse, err error) { s.answered(r, response, err) })
-}
-
-func (s *sender) answered(r replica.Request, response proto.PeerResponse, err error) {
-	s.loop.home.noteResult(s.peer, r.Timeout, err)
-	s.replica().Answered(r, response, err)
+	s.start(r.Message, r.Timeout, func(response proto.PeerResponse, err error) { s.replica().Answered(r, response, err) })
 }
 
 func (s *sender) heartbeat(r replica.Request) {
@@ -144,7 +139,7 @@ func (s *sender) heartbeat(r replica.Request) {
 	s.heartbeats.Add(1)
 	s.start(r.Message, r.Timeout, func(response proto.PeerResponse, err error) {
 		s.heartbeats.Add(-1)
-		s.answered(r, response, err)
+		s.replica().Answered(r, response, err)
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync/atomic"
 
 	"go.uber.org/zap"
 
@@ -30,8 +31,7 @@ func (n *Node) start(ctx context.Context) error {
 		n.abandonStorage()
 		return err
 	}
-	addresses, err := n.Replica.Start(ctx, storage, returning)
-	if err != nil {
+	if err := n.Replica.Start(ctx, storage, returning); err != nil {
 		n.abandonStorage()
 		return err
 	}
@@ -41,8 +41,8 @@ func (n *Node) start(ctx context.Context) error {
 	}
 	n.checkAddress(v.Configuration)
 	n.comparePeers(v.Configuration)
-	n.home.setPeers(addresses)
-	if err := n.home.listen(&startedDisk{v.Header.Fingerprint, v.Header.Incarnation, addresses}); err != nil {
+	n.home.addresses().await(ctx)
+	if err := n.home.listen(&startedDisk{v.Header.Fingerprint, v.Header.Incarnation}); err != nil {
 		return err
 	}
 	n.log.Info("started", zap.Uint64("term", uint64(v.Term)), zap.Uint64("last_index", uint64(v.Last)), zap.Int("members", len(v.Configuration.Members)))
@@ -90,9 +90,8 @@ func (n *Node) checkAddress(c proto.Configuration) {
 	}
 }
 
-// listenWarner warns if some of the members cannot reach the address where a node or a host listens. It is
-// used by one goroutine at a time.
-type listenWarner struct{ last string }
+// listenWarner warns if some of the members cannot reach the address where a node or a host listens.
+type listenWarner struct{ last atomic.Value }
 
 func (w *listenWarner) check(c *Settings, transport *transport.Transport, log *zap.Logger, members map[proto.NodeID]string) {
 	var others []string
@@ -101,8 +100,7 @@ func (w *listenWarner) check(c *Settings, transport *transport.Transport, log *z
 			others = append(others, members[id])
 		}
 	}
-	if listening, because := transport.ListenWarning(c.Address, others); because != "" && because != w.last {
-		w.last = because
+	if listening, because := transport.ListenWarning(c.Address, others); because != "" && w.last.Swap(because) != because {
 		log.Warn("listen where not every peer looks", zap.String("address", listening), zap.String("because", because))
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/raft/raft/internal/store/wal"
 )
 
-// bookEnv is an [Env] for a host whose replicas only choose addresses.
+// bookEnv is an [Env] for a host whose replicas do not run.
 type bookEnv struct {
 	Env
 	now   time.Duration

@@ -1,4 +1,4 @@
-// Package host is what the replicas of many groups share: one log, one address book, the budgets, and the rules
+// Package host is what the replicas of many groups share: one log, one table of routes, the budgets, and the rules
 // that say when a replica may begin. Like package replica it starts no goroutine and reads no clock. A raft.Host
 // implements its [Env] with goroutines, and the simulation with a seeded scheduler.
 //
@@ -14,7 +14,6 @@
 //   - writer.go: one write and one sync for all replicas. log_share.go: how they divide the log.
 //   - offline.go: a host that does not run. adoption.go, restore.go: how that gets the data of a node, or of backups.
 //   - node_dirs.go: the directories of nodes that lie among the groups by mistake.
-//   - addresses.go: one address for each peer, whatever the groups believe.
 //   - rosters.go: how hosts tell each other of their replicas. roster_findings.go: the second clusters and the poisoned groups that this shows.
 //     holders.go: where they show a group that has moved.
 //     roster_room.go: how much of them a host keeps.

@@ -126,9 +126,7 @@ func (m *machine) startReplica() {
 	r.replica = replica.New(settings.Replica, settings.Machine, r)
 	storage, returning, err := t.OpenStorage()
 	if err == nil {
-		var peers map[proto.NodeID]string
-		peers, err = r.replica.Start(context.Background(), storage, returning)
-		t.UpdatePeers(peers)
+		err = r.replica.Start(context.Background(), storage, returning)
 	}
 	switch {
 	case m.disk.Crashed():
@@ -299,9 +297,10 @@ func (r *run) Save(batch proto.SaveBatch)  { r.tenant.BeginSave(batch, r.replica
 func (r *run) Apply(task driver.ApplyTask) { r.jobs = append(r.jobs, func() { r.replica.Apply(task) }) }
 func (r *run) Run(j replica.Job)           { r.jobs = append(r.jobs, func() { r.replica.Post(j.Do()) }) }
 
-func (r *run) CloseStream(peer proto.NodeID)             { delete(r.appends, peer) }
-func (r *run) UpdatePeers(peers map[proto.NodeID]string) { r.tenant.UpdatePeers(peers) }
-func (r *run) CloseStreams()                             { clear(r.appends) }
+func (r *run) CloseStream(peer proto.NodeID)               { delete(r.appends, peer) }
+func (r *run) UpdatePeers(map[proto.NodeID]string)         {}
+func (r *run) NamePeers(map[proto.NodeID]proto.Candidates) {}
+func (r *run) CloseStreams()                               { clear(r.appends) }
 func (r *run) CallBack(done replica.Caller, result proto.Result, err error) {
 	done.Complete(result, err)
 }

@@ -22,7 +22,7 @@ func (h *Host) Findings() (r finding.Record) {
 
 // CheckFound returns an error while a peer may be back without its disk, and without hearing from this host.
 func (h *Host) CheckFound(peer proto.NodeID) error {
-	if !h.IsSought(peer) {
+	if !h.routes.IsSought(peer) {
 		return nil
 	}
 	return fmt.Errorf("it looks for %s at several addresses, and so cannot tell whether that host is back", peer)

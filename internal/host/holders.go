@@ -35,7 +35,7 @@ func (h *Host) withHolders(group proto.GroupID, peers map[proto.NodeID]string) m
 	}
 	peers = maps.Clone(peers)
 	for _, id := range h.holders(group) {
-		if address := cmp.Or(peers[id], h.addressOf(id), h.settings.Peers[id]); address != "" {
+		if address := cmp.Or(peers[id], h.routes.Address(id), h.settings.Peers[id]); address != "" {
 			peers[id] = address
 		}
 	}

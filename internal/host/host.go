@@ -13,6 +13,7 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/reach"
 	"github.com/raft/raft/internal/replica"
+	"github.com/raft/raft/internal/route"
 	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/store/vfs"
 	"github.com/raft/raft/internal/store/wal"
@@ -31,7 +32,7 @@ type Host struct {
 
 	writer  writer
 	gauge   wal.Gauge
-	book    addressBook
+	routes  *route.Table
 	pulses  pulses
 	pins    pins
 	rosters rosters
@@ -125,7 +126,9 @@ func Open(settings Settings, env Env) (*Host, error) {
 	h.writer.init()
 	h.gauge.Measure = h.log.MeasureSpace
 	h.publishLogBytes()
-	h.book.peers = map[proto.NodeID]*peerAddresses{}
+	h.routes = route.New(route.Settings{
+		ElectionTimeout: settings.ElectionTimeout, Now: env.Now, Publish: env.UpdatePeers, Self: settings.ID, Peers: settings.Peers, IsLinked: h.isLinked,
+	})
 	h.rosters = rosters{own: map[proto.GroupID]proto.RosterEntry{}, version: settings.Random | 1, peers: map[proto.NodeID]*peerRoster{}}
 	if err := h.load(); err != nil {
 		return nil, errors.Join(store.DiskError(err), log.Abandon())
@@ -133,7 +136,7 @@ func Open(settings Settings, env Env) (*Host, error) {
 	h.openedAt = env.Now()
 	h.check = stateCheck{len(h.tenants), h.openedAt + patientTimeouts*settings.ElectionTimeout}
 	if len(settings.Peers) > 0 {
-		h.publishAddresses() // nobody else has the host yet
+		env.UpdatePeers(h.routes.Choice()) // nobody else has the host yet
 	}
 	for _, t := range h.Tenants() {
 		t.standIn()

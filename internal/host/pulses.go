@@ -134,8 +134,8 @@ func (h *Host) reportPeers(e *pulse.Effects, links *proto.Links) {
 
 func (h *Host) sendPulse(c pulse.Call) {
 	request := &proto.ForwardRequest{From: h.settings.ID, To: c.To, Kind: proto.ForwardPulse, Payload: c.Marshal()}
-	timeout := h.settings.ElectionTimeout / 2
-	h.env.SendPulse(request, timeout, func(response proto.PeerResponse, err error) {
+	address := h.routes.Address(c.To)
+	h.env.SendPulse(request, h.settings.ElectionTimeout/2, func(response proto.PeerResponse, err error) {
 		var answer proto.PulseAnswer
 		if r, ok := response.(*proto.ForwardResponse); ok {
 			err = answer.Unmarshal(r.Payload)
@@ -144,13 +144,15 @@ func (h *Host) sendPulse(c pulse.Call) {
 			if isRefused := err != nil && takesNoPulses(err); err != nil {
 				p.exchange.Failed(now, c, isRefused)
 				if !isRefused {
-					h.NoteResult(c.To, timeout, err)
+					h.routes.NoteResult(c.To, address, err)
 				}
 				return
 			}
 			p.exchange.Answered(now, c, answer)
-			if p.exchange.HasLeadersOn(c.To) { // otherwise it may be any host with that ID
-				h.NoteResult(c.To, timeout, nil)
+			if p.exchange.HasLeadersOn(c.To) {
+				h.routes.NoteResult(c.To, address, nil)
+			} else {
+				h.routes.NoteHeard(c.To, address)
 			}
 			if r := p.rolls[c.To]; r != nil {
 				r.window = int64(min(max(1, answer.Window), uint64(h.settings.MaxGroups)))
@@ -164,7 +166,7 @@ func (h *Host) sendPulse(c pulse.Call) {
 
 // takesNoPulses reports whether a pulse has failed although the peer may run.
 func takesNoPulses(err error) bool {
-	return isRefusalOfOneGroup(err) && !proto.IsTemporary(err) || errors.Is(err, proto.ErrUnsupported) || errors.Is(err, proto.ErrInvalidMessage)
+	return proto.IsRefusalOfOneGroup(err) && !proto.IsTemporary(err) || errors.Is(err, proto.ErrUnsupported) || errors.Is(err, proto.ErrInvalidMessage)
 }
 
 // answerPulse answers the pulse of a peer.
@@ -177,12 +179,12 @@ func (h *Host) answerPulse(request *proto.ForwardRequest) (proto.PeerResponse, e
 	if err := received.Unmarshal(request.Payload); err != nil {
 		return nil, err
 	}
-	switch known := h.addressOf(from); {
+	switch known := h.routes.Address(from); {
 	case known == "" || known == received.Address:
 	case received.Cluster != h.settings.Cluster: // a copy of the peer, whose heartbeats are not awaited
 		received.Unasked = 0
 	case h.Budgets.Host.Load().Links.To(from).ID == 0:
-		h.suggestAddress(from, received.Address)
+		h.routes.Suggest(from, received.Address)
 	}
 	if received.Cluster == h.settings.Cluster {
 		h.noteGroupsOn(from, received.Groups)
@@ -193,7 +195,7 @@ func (h *Host) answerPulse(request *proto.ForwardRequest) (proto.PeerResponse, e
 		answer.IsOneWay = p.shared[from] == 0
 		answer.IsDraining = p.isDraining || p.isStopping
 		if p.exchange.HasFollowersOn(from, received.Link) {
-			h.noteLeaderAt(from, received.Address)
+			h.routes.NoteLeader(from, received.Address)
 		}
 	})
 	return &proto.ForwardResponse{Payload: answer.Marshal()}, nil
@@ -213,6 +215,12 @@ func (h *Host) sendNotices(notices []proto.RoutedNotice) {
 
 // Links returns the links on which this host sends pulses, in the order of their peers. The slice must not be changed.
 func (h *Host) Links() []proto.Link { return h.Budgets.Host.Load().Links.Out }
+
+// isLinked is [route.Settings.IsLinked].
+func (h *Host) isLinked(peer proto.NodeID, after time.Duration) bool {
+	link := h.Budgets.Host.Load().Links.To(peer)
+	return link.ID != 0 && !link.IsOneWay && link.HeardAt > after
+}
 
 // SetDraining makes the host hand over all leadership and refuse new replicas, or ends that.
 func (h *Host) SetDraining(isDraining bool) {

@@ -57,7 +57,7 @@ func (h *Host) advanceRoll(now time.Duration, peer proto.NodeID, r *roll) {
 		if h.isResuming(r.waiting[0]) && now < r.movedAt+patientTimeouts*h.settings.ElectionTimeout {
 			return
 		}
-		if t := h.serving(r.waiting[0]); t != nil && t.hasAddressOf(peer) {
+		if t := h.serving(r.waiting[0]); t != nil && t.Routes.Names(peer) {
 			r.movedAt = now
 			r.open.Add(1)
 			t.replica.PeerReturned(peer, r.began, func() {

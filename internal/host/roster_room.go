@@ -24,7 +24,7 @@ type rosterRoom struct {
 // roomFor returns the room for the roster of a peer. The lock of the rosters is not held.
 func (h *Host) roomFor(peer proto.NodeID, m proto.Roster) rosterRoom {
 	room := rosterRoom{half: h.settings.MemoryBytes / rosterShare / bytesOfOneEntry / 2}
-	if m.HasEntries && (h.settings.Peers[peer] != "" || h.addressOf(peer) != "") {
+	if m.HasEntries && (h.settings.Peers[peer] != "" || h.routes.Address(peer) != "") {
 		room.groups = h.groups()
 	}
 	return room

@@ -21,19 +21,15 @@ func (h *Host) Receive(request proto.PeerRequest, respond proto.Responder) {
 		return
 	}
 	group := proto.GroupID(proto.HeaderOf(request).Group)
-	beat, isBeat := request.(*proto.Heartbeat)
-	if isBeat {
+	if beat, isBeat := request.(*proto.Heartbeat); isBeat {
 		h.checkAcknowledged(beat)
 	}
 	if t := h.serving(group); t != nil {
-		if isBeat {
-			h.noteLeaderAt(beat.From, beat.LeaderAddress)
-		}
 		t.replica.Receive(request, respond)
 		return
 	}
 	call, isInvited := invitationIn(request, h.settings.ID)
-	isRenamed := isInvited && call.cluster != h.settings.Cluster && h.addressOf(call.from) == call.address
+	isRenamed := isInvited && call.cluster != h.settings.Cluster && h.routes.Address(call.from) == call.address
 	h.mu.Lock()
 	if isRenamed && !call.isQuestion { // it opens nothing, and yet it is no copy
 		h.noteMissed(group)

@@ -30,14 +30,14 @@ func (t *Tenant) standIn() {
 			addresses[m.ID] = m.Address
 		}
 	}
-	t.UpdatePeers(addresses)
+	t.Routes.Name(proto.OnlyAt(addresses))
 	t.pulseTo(proto.SortedKeys(addresses), nil)
 }
 
 // withdraw ends the pulses of a tenant, and drops its addresses and its entry in the roster.
 func (t *Tenant) withdraw() {
 	t.editRoster(nil)
-	t.UpdatePeers(nil)
+	t.Routes.Name(nil)
 	t.pulseTo(nil, nil)
 }
 

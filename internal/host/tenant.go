@@ -11,6 +11,7 @@ import (
 	"github.com/raft/raft/internal/proto/finding"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/replica/budget"
+	"github.com/raft/raft/internal/route"
 	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/store/vfs"
 )
@@ -27,6 +28,7 @@ type Tenant struct {
 	// Immutable.
 	Group      proto.GroupID
 	host       *Host
+	Routes     route.List
 	directory  replica.Directory
 	origin     origin
 	invitation *proto.Learned // see replica.Settings
@@ -43,11 +45,10 @@ type Tenant struct {
 	err     error            // why it has ended
 
 	save         save
-	unsavedLabel []byte                  // goes into the log with the first state
-	addresses    map[proto.NodeID]string // what the replica wishes; guarded by the book's mu
-	findings     rosterFindings          // guarded by the lock of the rosters
-	members      []proto.NodeID          // guarded by the lock of the pulses
-	needed       []proto.NodeID          // likewise
+	unsavedLabel []byte         // goes into the log with the first state
+	findings     rosterFindings // guarded by the lock of the rosters
+	members      []proto.NodeID // guarded by the lock of the pulses
+	needed       []proto.NodeID // likewise
 
 	mu        sync.Mutex // guards what follows
 	forwarded budget.Loan
@@ -69,7 +70,7 @@ type heldRequest struct {
 }
 
 func (h *Host) newTenant(group proto.GroupID, l label, o origin) *Tenant {
-	t := &Tenant{Group: group, host: h, label: l, origin: o, forwarded: budget.Loan{Pool: &h.Budgets.Proposals}}
+	t := &Tenant{Group: group, host: h, Routes: route.List{Table: h.routes}, label: l, origin: o, forwarded: budget.Loan{Pool: &h.Budgets.Proposals}}
 	t.hasData = !t.IsNew()
 	t.directory = replica.Directory{
 		FS: vfs.Lazy(h.settings.FS, h.settings.Dir), Path: h.settings.Dir + groupsDir + "/" + dirName(group, l.generation),
@@ -123,7 +124,7 @@ func (t *Tenant) Directory() replica.Directory { return t.directory }
 
 // Configure completes the settings of a node with these Peers.
 func (t *Tenant) Configure(s *replica.Settings) {
-	s.Budgets, s.LogCeiling, s.Procedures.SharedAddress = t.host.Budgets, t.logCeiling, t.sharedAddress
+	s.Budgets, s.LogCeiling, s.Routes = t.host.Budgets, t.logCeiling, &t.Routes
 	s.SendNotices, s.SetMembers, s.Driver.Balances = t.host.sendNotices, t.SetMembers, t.host.settings.BalanceLeaders
 	s.ReportLostState, s.Driver.Holders = t.recordLostState, t.holders
 	s.ReportOlderCopy, s.ReportCluster, s.Invitation, s.PinLog = t.reportOlderCopy, t.noteCluster, t.invitation, t.pinLog

@@ -1,7 +1,6 @@
 package procedure
 
 import (
-	"errors"
 	"fmt"
 
 	"github.com/raft/raft/internal/core"
@@ -13,31 +12,11 @@ import (
 // How a [changeMember] that insists follows a member that has moved or was wiped. It waits until the old incarnation is silent, asks
 // the node for its own, and turns the member into a vacancy if that is another. The reconciler then adds the node as a learner.
 
-// otherAddress returns where the host calls the member instead of its new address, or "". The host stays there while
-// calls succeed, so the member would not move. A node that has asked for this call has none, because the
-// consent names its incarnation.
-func (p *changeMember) otherAddress(m *StepContext) (address string, hasAnswered bool) {
-	if m.SharedAddress == nil || !p.insists() || p.consent != nil || p.member.Address == "" || p.member.Address == p.original.Address {
-		return "", false
-	}
-	if address, hasAnswered = m.SharedAddress(p.member.ID); address == p.member.Address {
-		return "", false
-	}
-	return address, hasAnswered
-}
-
-// checkSharedAddress returns an error if the last action has reached the member at that other address. It comes before
-// any change, because another attempt would find the new address in the log, and succeed.
-func (p *changeMember) checkSharedAddress(m *StepContext) error {
-	address, hasAnswered := p.otherAddress(m)
-	switch err := m.Result.Err; {
-	case address == "":
-	case p.state == changeWatchingOldAddress && errors.Is(err, proto.ErrMemberExists),
-		(p.state == changeAskingNewAddress || p.state == changeLocating) && err == nil && hasAnswered:
-		return fmt.Errorf("%w: %s still answers at %s, and host %s has one address for it in all groups: stop it before it moves to %s",
-			proto.ErrOtherDisk, p.member.ID, address, m.Self.ID, p.member.Address)
-	}
-	return nil
+// needsAddress reports whether the member must not answer elsewhere than at its new address. A host stays at the old one while
+// calls succeed there, so the member would not move. The call fails before any change then, because another attempt would find
+// the new address in the log, and succeed. A node that has asked for the call is known by its incarnation instead.
+func (p *changeMember) needsAddress(m *StepContext) bool {
+	return m.IsHosted && p.insists() && p.consent == nil && p.member.Address != "" && p.member.Address != p.original.Address
 }
 
 func (p *changeMember) watch(state changeState) Action {
@@ -45,13 +24,10 @@ func (p *changeMember) watch(state changeState) Action {
 	return observe(p.member.ID, membership.IncarnationSilent)
 }
 
-func (p *changeMember) askForIncarnation(state changeState, purpose membership.QueryPurpose) Action {
+func (p *changeMember) askForIncarnation(m *StepContext, state changeState, purpose membership.QueryPurpose) Action {
 	p.state = state
-	member := proto.MergeMember(p.original.Member, p.member)
-	member.ID = p.member.ID // a newcomer has no slot
-	return AskDriver{Event: func(done part.Done) core.Event {
-		return membership.IncarnationRequested{Member: member, Purpose: purpose, Done: done}
-	}}
+	e := membership.IncarnationRequested{Member: proto.MergeMember(p.original.Member, p.member), Purpose: purpose, NeedsAddress: p.needsAddress(m)}
+	return AskDriver{Event: func(done part.Done) core.Event { e.Done = done; return e }}
 }
 
 // afterIncarnation replaces the incarnation only if a node has answered with another. No update comes first, because the

@@ -46,7 +46,7 @@ type changeState uint8
 
 const (
 	changeStart                  changeState = iota
-	changeLocating                           // whether the host reaches a newcomer at the wanted address
+	changeLocating                           // whether the host leaves the old address, where the member still answers
 	changeAdding                             // a new member, or the new incarnation of a vacancy
 	changeWatchingOldAddress                 // waits for the known incarnation to be silent at the old address
 	changeAskingNewAddress                   // which incarnation is at the new address
@@ -75,14 +75,13 @@ func (p *changeMember) Step(m *StepContext) Action {
 
 func (p *changeMember) next(m *StepContext) Action {
 	id, err := p.member.ID, m.Result.Err
-	if elsewhere := p.checkSharedAddress(m); elsewhere != nil {
-		return fail(elsewhere)
-	}
 	switch state := p.state; {
 	case state == changeStart, state == changeAdding && (isMismatch(err) || errors.Is(err, proto.ErrMemberExists)):
 		return p.plan(m)
 	case !p.insists():
 		return p.continueOrUndo(m)
+	case state == changeWatchingOldAddress && errors.Is(err, proto.ErrMemberExists) && p.needsAddress(m):
+		return p.askForIncarnation(m, changeLocating, membership.ForFirstAnswer)
 	case state == changeUpdating && isMismatch(err), state == changeWatchingOldAddress && errors.Is(err, proto.ErrMemberExists):
 		return p.update(m)
 	case state == changeVacating && isMismatch(err):
@@ -97,12 +96,12 @@ func (p *changeMember) next(m *StepContext) Action {
 	}
 	switch p.state {
 	case changeLocating:
-		return p.plan(m)
+		return p.update(m)
 	case changeWatchingOldAddress:
 		p.isAtAddress = true
-		return p.askForIncarnation(changeAskingNewAddress, membership.ForFirstAnswer)
+		return p.askForIncarnation(m, changeAskingNewAddress, membership.ForFirstAnswer)
 	case changeWatchingOldIncarnation:
-		return p.askForIncarnation(changeAskingNewIncarnation, membership.ForIncarnation)
+		return p.askForIncarnation(m, changeAskingNewIncarnation, membership.ForIncarnation)
 	case changeAskingNewAddress, changeAskingNewIncarnation:
 		return p.afterIncarnation(m)
 	case changeUpdating:
@@ -161,11 +160,9 @@ func (p *changeMember) plan(m *StepContext) Action {
 	}
 	p.original, p.known, p.statedAfter = s, &s, nil
 	p.isAtAddress = s.ID == m.Self.ID || wanted.Address == s.Address
-	switch other, _ := p.otherAddress(m); {
+	switch {
 	case p.hasBegunToReplace(m.Configuration, s):
 		return p.await(m)
-	case !s.IsMember() && other != "" && p.state != changeLocating:
-		return p.askForIncarnation(changeLocating, membership.ForIncarnation)
 	case !s.IsMember():
 		return p.add(m, wanted)
 	case p.consent != nil && proto.IncarnationsDiffer(s.Incarnation, p.consent.incarnation):
@@ -185,7 +182,7 @@ func (p *changeMember) add(m *StepContext, wanted proto.Member) Action {
 			e.Intents = map[proto.NodeID]proto.Intent{wanted.ID: p.stateIntent(m, proto.Intent{}, p.fallback)}
 		}
 	}
-	p.state = changeAdding
+	p.state, e.NeedsAddress = changeAdding, p.needsAddress(m)
 	if !p.isAddition() {
 		e.Expected = m.Configuration.Index
 	}

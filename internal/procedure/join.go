@@ -173,11 +173,6 @@ func (p *joinCluster) handleResponse(m *StepContext) Action {
 	}
 	var response proto.JoinResponse
 	_, err := m.answer(peer)
-	if errors.Is(err, proto.ErrWrongCluster) {
-		m.emit(peers.JoinAsked{Peer: peer, Err: err})
-	} else {
-		m.emit(peers.JoinAsked{Peer: peer, Err: m.Result.Err})
-	}
 	if r := m.Result.Response; r != nil {
 		response = proto.DecodeJoinResponse(r.Payload)
 		if response.Incarnation > 0 {

@@ -40,10 +40,6 @@ type Settings struct {
 
 	// CheckAddress reports why the transport cannot dial one of the members' addresses.
 	CheckAddress func(address string, all []string) error
-
-	// SharedAddress returns where the host sends all calls to a peer, and whether one has succeeded there lately. The
-	// address is empty if this replica decides it. The function is nil without a host.
-	SharedAddress func(peer proto.NodeID) (address string, hasAnswered bool)
 }
 
 // OfPeers returns the fingerprint of the cluster that Peers describe, or zero if this node is not among them.

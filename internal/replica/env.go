@@ -6,7 +6,6 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
-	"github.com/raft/raft/internal/driver/peers"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store/vfs"
@@ -31,8 +30,10 @@ type Env interface {
 	RepairEnv
 	Random() uint64 // odd, so that it can be an incarnation; any goroutine may call it
 
-	// UpdatePeers replaces the addresses of other nodes, before the requests that follow.
+	// UpdatePeers replaces the addresses that the transport of a node without a host uses. Any goroutine may call it.
 	UpdatePeers(addresses map[proto.NodeID]string)
+	// NamePeers says whom the requests that follow may go to. They wait until the transport has the addresses.
+	NamePeers(map[proto.NodeID]proto.Candidates)
 	// Send sends a request, and reports the result with [Replica.Answered]. For entries it uses
 	// [Replica.AppendAnswered], [Replica.AppendLost] or [Replica.AppendUnsent].
 	Send(core.Request)
@@ -144,7 +145,12 @@ type Leadership struct {
 
 // Answered reports the response to a request that is not an AppendEntries, or why there is none.
 func (r *Replica) Answered(sent core.Request, response proto.PeerResponse, err error) {
-	postCopy(&r.Inbox, &r.Inbox.responses, core.ResponseReceived{From: sent.To, Term: sent.Term, Request: sent.Message, Response: response, Err: err})
+	if call, _ := sent.Message.(*proto.ForwardRequest); err == nil && call != nil && call.Kind == proto.ForwardProbe {
+		r.Routes.NoteHeard(sent.To, sent.Address)
+	} else {
+		r.Routes.NoteResult(sent.To, sent.Address, err)
+	}
+	postCopy(&r.Inbox, &r.Inbox.responses, core.ResponseReceived{From: sent.To, Address: sent.Address, Term: sent.Term, Request: sent.Message, Response: response, Err: err})
 }
 
 // AppendAnswered reports the response to an AppendEntries of a term.
@@ -160,11 +166,6 @@ func (r *Replica) AppendLost(peer proto.NodeID, term proto.Term, err error) {
 // AppendUnsent reports that the stream to a peer had no capacity for a request.
 func (r *Replica) AppendUnsent(peer proto.NodeID, m *proto.AppendEntries) {
 	r.Post(core.AppendUnsent{To: peer, Term: m.Term, Prev: m.PrevLogIndex})
-}
-
-// AddressInUse reports that the replica's host reaches a peer at another address than the replica has chosen.
-func (r *Replica) AddressInUse(peer proto.NodeID, address string) {
-	r.Post(peers.AddressInUse{ID: peer, Address: address})
 }
 
 // LeaderEnded reports that the process of a term's leader has ended.

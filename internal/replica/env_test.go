@@ -49,7 +49,8 @@ func (e *manualEnv) Wait(_ time.Duration, a, b, c <-chan struct{}) <-chan struct
 
 func (e *manualEnv) Random() uint64 { return 7 }
 
-func (e *manualEnv) UpdatePeers(map[proto.NodeID]string) {}
+func (e *manualEnv) NamePeers(map[proto.NodeID]proto.Candidates) {}
+func (e *manualEnv) UpdatePeers(map[proto.NodeID]string)         {}
 
 func (e *manualEnv) Send(r core.Request) { e.sent = append(e.sent, r) }
 
@@ -101,7 +102,7 @@ func startManualReplica(t testing.TB) (*Replica, *manualEnv) {
 	r := New(settings, machine.Funcs(), e)
 	storage := store.NewMemoryStorage()
 	require.NoError(t, storage.Save(core.Bootstrap("a", "", 0, peers, 7)))
-	_, err := r.Start(t.Context(), storage, nil)
+	err := r.Start(t.Context(), storage, nil)
 	require.NoError(t, err)
 	return r, e
 }

@@ -360,9 +360,7 @@ func (r *Replica) executeAction(t *Task, next procedure.Action) {
 			}})
 			return
 		}
-		r.env.Call(ctx, a, func(response *proto.ForwardResponse, err error) {
-			report(procedure.ActionResult{Response: response, Err: err})
-		})
+		r.askPeer(ctx, a, report)
 	case procedure.AskAdmit:
 		r.env.Run(Job{JobAdmit, func() core.Event { report(procedure.ActionResult{Err: r.admit(ctx, a.Request)}); return nil }})
 	case procedure.CheckFiles:
@@ -374,6 +372,24 @@ func (r *Replica) executeAction(t *Task, next procedure.Action) {
 		do := r.directoryWork(ctx, next)
 		r.env.Run(Job{r.directoryJobKind(), func() core.Event { report(procedure.ActionResult{Err: do()}); return nil }})
 	}
+}
+
+// askPeer makes a call, whose result counts for its address unless the caller has given up.
+func (r *Replica) askPeer(ctx context.Context, a procedure.AskPeer, report func(procedure.ActionResult)) {
+	peer := a.Request.To
+	if a.Address != "" {
+		r.Routes.Name(map[proto.NodeID]proto.Candidates{peer: {First: a.Address}})
+	}
+	address := r.Routes.Address(peer)
+	r.env.Call(ctx, a, func(response *proto.ForwardResponse, err error) {
+		switch {
+		case response != nil && response.Code == proto.CodeWrongCluster:
+			r.Routes.NoteResult(peer, address, proto.ErrWrongCluster)
+		case ctx.Err() == nil:
+			r.Routes.NoteResult(peer, address, err)
+		}
+		report(procedure.ActionResult{Response: response, Err: err})
+	})
 }
 
 // admit asks the application whether a node may join or come back. Without Config.Admit, only an id that the cluster lists may.

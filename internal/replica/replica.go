@@ -12,6 +12,7 @@ import (
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/session"
+	"github.com/raft/raft/internal/route"
 	"github.com/raft/raft/internal/store"
 )
 
@@ -34,6 +35,7 @@ type Replica struct {
 	machine  MachineFuncs
 	env      Env
 	share    *share // nil without a host; the turns own what it points to
+	Routes   *route.List
 
 	Inbox Inbox
 	Gate  Gate
@@ -100,9 +102,10 @@ type Settings struct {
 	RequireExisting  bool
 	Witness          bool
 	MaxPendingBytes  int
-	MaxBatchBytes    int       // of the commands that gather in the inbox
-	Epoch            time.Time // when the clock of the env was 0, for Status
-	Budgets          *Budgets  // nil without a host
+	MaxBatchBytes    int         // of the commands that gather in the inbox
+	Epoch            time.Time   // when the clock of the env was 0, for Status
+	Budgets          *Budgets    // nil without a host
+	Routes           *route.List // likewise: the replica then has a table of its own
 
 	// LogCeiling is set with Budgets. It returns [part.Allowance.LogCeiling].
 	LogCeiling func(all, ownUnwritten int64) int64
@@ -175,7 +178,10 @@ type diskState struct {
 func New(settings Settings, machine MachineFuncs, env Env) *Replica {
 	r := &Replica{
 		settings: settings, env: env, lacksChecker: machine.CheckBackup == nil && !settings.Witness,
-		last: proto.Status{ID: settings.Core.ID}, finished: make(chan struct{}),
+		last: proto.Status{ID: settings.Core.ID}, finished: make(chan struct{}), Routes: settings.Routes,
+	}
+	if r.Routes == nil {
+		r.Routes = &route.List{Table: route.New(route.Settings{ElectionTimeout: settings.Core.ElectionTimeout, Now: env.Now, Publish: env.UpdatePeers})}
 	}
 	r.machine, r.Gate.left.L = machine.guarded().behind(&r.Gate), &r.Gate.mu
 	r.Inbox.init(settings.MaxPendingBytes, settings.MaxBatchBytes, env)

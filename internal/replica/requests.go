@@ -22,6 +22,9 @@ func (r *Replica) Receive(request proto.PeerRequest, respond proto.Responder) {
 	if m, ok := request.(*proto.ForwardRequest); ok && m.Kind == proto.ForwardOutcomes {
 		respond = r.outcomesResponder(m, respond)
 	}
+	if m, ok := request.(*proto.Heartbeat); ok {
+		r.Routes.NoteLeader(m.From, m.LeaderAddress)
+	}
 	r.tasks.noteCall(request)
 	if !postCopy(&r.Inbox, &r.Inbox.requests, core.RequestReceived{Request: request, Respond: respond}) {
 		respond(nil, proto.StoppedError(r.ID(), nil))

@@ -16,11 +16,11 @@ import (
 
 // Start reads a storage, and may block for long. It loads the state or saves a first one, makes the
 // driver, and finds out where the state machine continues. With a ticket the storage replaces a
-// damaged one. Start returns the addresses of the other nodes.
-func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *proto.Ticket) (map[proto.NodeID]string, error) {
+// damaged one. Start names the addresses of the other nodes.
+func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *proto.Ticket) error {
 	state, err := r.loadState(storage, returning)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	isStale := returning != nil && state.HardState.Fingerprint != [16]byte{} && state.HardState.Fingerprint != returning.Fingerprint
 	if isStale { // the directory was recovered, or is a copy
@@ -36,19 +36,19 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 	settings.Core.OfPeers = settings.Procedures.OfPeers()
 	c, err := core.New(settings.Core, state, r.env.Random(), 0)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if incarnation := c.AbandonedIncarnation(); incarnation > 0 {
 		r.lastIncarnation = incarnation
-		return nil, fmt.Errorf("%w: node %s cannot use this data directory: %w", proto.ErrOtherDisk, r.ID(), proto.ErrOlderCopy)
+		return fmt.Errorf("%w: node %s cannot use this data directory: %w", proto.ErrOtherDisk, r.ID(), proto.ErrOlderCopy)
 	}
 	if err := r.resumeDivergence(c); err != nil {
-		return nil, err
+		return err
 	}
 	snapshots := store.SnapshotsOf(storage)
 	if snapshots != nil && snapshots.FS != nil { // StartDriver refuses any other
 		if err := r.undoTrial(ctx, snapshots.FS, snapshots.Dir); err != nil {
-			return nil, fmt.Errorf("raft: node %s: %w", r.ID(), err)
+			return fmt.Errorf("raft: node %s: %w", r.ID(), err)
 		}
 	}
 	d, found, err := StartDriver(ctx, c, snapshots, r.machine, settings.Driver)
@@ -60,21 +60,21 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 		err = cmp.Or(err, r.settings.ReportLostState(isLost))
 	}
 	if err != nil {
-		return nil, err
+		return err
 	}
 	var recent recentRepeats
 	if err := cmp.Or(r.resumeState(storage, d, found, &recent), r.resumeWitness(storage, d)); err != nil {
-		return nil, err
+		return err
 	}
 	if to, isDue := c.Jump(); isDue {
 		if err := d.CheckOldState(); err != nil {
-			return nil, err
+			return err
 		}
 		if err := r.discardOldState(); err != nil {
-			return nil, err
+			return err
 		}
 		if err := r.jump(ctx, storage, c, d, found, to); err != nil {
-			return nil, fmt.Errorf("raft: node %s cannot complete its recovery, and tries again at its next start: %w", r.ID(), err)
+			return fmt.Errorf("raft: node %s cannot complete its recovery, and tries again at its next start: %w", r.ID(), err)
 		}
 		return r.Start(ctx, storage, returning)
 	}
@@ -93,7 +93,8 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 	r.applier.recent, r.applier.checkpointed = recent, found.Checkpoint.Index
 	r.resumeFeed(found.Checkpoint)
 	r.applier.awaitsFirstSync = r.machine.isDurable() && !c.Learned().HasSyncedCommands && c.Log().FirstKept() == 1
-	return d.UpdateAddresses(), nil
+	r.Routes.Name(d.UpdateAddresses())
+	return nil
 }
 
 // HasBeenMember reports whether the incarnation with this state counts in a committed configuration, or has left the cluster.

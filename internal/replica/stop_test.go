@@ -35,7 +35,7 @@ func TestReplicaBetweenDisksRefusesEverything(t *testing.T) {
 
 	r.Post(&core.RequestReceived{Request: beat, Respond: refuse})
 	r.Post(driver.NodeFailed{Err: errors.New("the last write to the damaged disk")})
-	_, err = r.Start(t.Context(), store.NewMemoryStorage(), granted)
+	err = r.Start(t.Context(), store.NewMemoryStorage(), granted)
 	require.NoError(t, err)
 	r.Serve()
 	mustTurn(t, r)

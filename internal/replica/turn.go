@@ -122,7 +122,8 @@ func (r *Replica) execute(w *driver.Work, v *driver.View) error {
 	r.publishIdentity(v)
 	r.publishSleep(w, v.IsAsleep)
 	if w.Peers != nil {
-		r.env.UpdatePeers(w.Peers)
+		r.Routes.Name(w.Peers)
+		r.env.NamePeers(w.Peers)
 	}
 	r.publishMembers(v)
 	r.publishLeadership(v) // before any caller learns of it
@@ -193,13 +194,16 @@ func (r *Replica) publishIdentity(v *driver.View) {
 	}
 }
 
-// send gives a request its timeout, if it has none, and sends it.
+// send gives a request its address and, if it has none, its timeout, and sends it.
 func (r *Replica) send(request core.Request) {
 	timeout := r.settings.Core.ElectionTimeout
 	if _, isHeartbeat := request.Message.(*proto.Heartbeat); isHeartbeat {
 		timeout /= 2
 	}
 	request.Timeout = cmp.Or(request.Timeout, timeout)
+	if _, isAppend := request.Message.(*proto.AppendEntries); !isAppend {
+		request.Address = r.Routes.Address(request.To)
+	}
 	r.env.Send(request)
 }
 

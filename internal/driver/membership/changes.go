@@ -21,6 +21,7 @@ type (
 
 		Intents             map[proto.NodeID]proto.Intent // replace the intents that follow from the changes
 		MayAwaitIncarnation bool                          // a new member that does not answer is added without an incarnation
+		NeedsAddress        bool                          // the change fails if a new member answers at another address than it names
 
 		command proto.Index // the last one when the leader got the request, see [checkReplacement]
 	}

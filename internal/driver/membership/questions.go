@@ -26,6 +26,7 @@ type query struct {
 	askAt           time.Duration                // when the question is repeated
 	lastError       string                       // why the last question had no answer
 	isRefused       bool                         // that was a refusal, so the node runs
+	refusedAt       string                       // the address of that refusal, if it is another than the query names, and the node is there
 }
 
 // incarnation is what a node answers.
@@ -46,8 +47,9 @@ const (
 
 // IncarnationRequested asks which incarnation answers for an id at an address.
 type IncarnationRequested struct {
-	Member  proto.Member
-	Purpose QueryPurpose
+	Member       proto.Member
+	Purpose      QueryPurpose
+	NeedsAddress bool // see [ChangeRequested]
 	part.Done
 }
 
@@ -98,7 +100,9 @@ func (m *Members) Ask(t *part.Turn, e IncarnationRequested) {
 		t.End(e.Done, 0, t.NotLeader())
 		return
 	}
-	m.startQuery(t, adding(e.Member, e.Done), e.Purpose)
+	change := adding(e.Member, e.Done)
+	change.NeedsAddress = e.NeedsAddress
+	m.startQuery(t, change, e.Purpose)
 }
 
 func adding(m proto.Member, done part.Done) ChangeRequested {
@@ -159,33 +163,38 @@ func incarnationIn(e *core.ResponseReceived) (incarnation, error) {
 }
 
 // Answered records the answer of a node to a question, and makes the change once all newcomers have answered. Answers to earlier
-// questions do not count, because the node may have lost that incarnation since. logged is its address in the log. Answered reports
-// whether the question has gone there, and not to an address that a caller names.
-func (m *Members) Answered(f Facts, question proto.Index, e *core.ResponseReceived, logged string) (isOfSlot bool) {
+// questions do not count, because the node may have lost that incarnation since.
+func (m *Members) Answered(f Facts, question proto.Index, e *core.ResponseReceived) {
 	all := slices.Concat(m.queries, m.slotQueries)
 	i := slices.IndexFunc(all, func(q *query) bool { return q.number == question })
 	if i < 0 {
-		return false
+		return
 	}
 	q := all[i]
-	hasMoved := logged != "" && slices.ContainsFunc(q.Changes, func(c proto.MemberChange) bool { return c.Member.ID == e.From && c.Member.Address != logged })
+	isElsewhere := e.Address != "" && e.Address != q.addressOf(e.From) // a host stays at the address of its other groups until calls fail there
+	q.refusedAt = ""
 	switch found, err := incarnationIn(e); {
 	case q.purpose == forSlot: // it never gives up, and only the last answer counts
 		q.incarnations[e.From] = found
 		if err != nil {
 			q.lastError = proto.ErrorText(err)
 		}
-	case errors.Is(err, proto.ErrWrongCluster) && hasMoved && !q.hasTriedAddress(f.Turn):
-		q.lastError, q.isRefused = proto.ErrorText(e.Err), true // another cluster may have its old address
+	case isElsewhere && err == nil && q.NeedsAddress:
+		m.endQuery(q)
+		f.End(q.Done, 0, q.stillAnswers(f.Turn, e.From, e.Address))
+	case isElsewhere && e.Err != nil && !errors.Is(e.Err, proto.ErrCannotFollow): // another cluster may have its old address
+		q.noteFailure(e.Err)
+		if proto.IsRefusalOfOneGroup(e.Err) {
+			q.refusedAt = e.Address
+		}
 	case errors.Is(err, proto.ErrInvalidChange):
 		m.endQuery(q)
 		f.End(q.Done, 0, err)
-	case q.purpose != forChange && err == nil, q.purpose == ForFirstAnswer && q.hasTriedAddress(f.Turn):
+	case q.purpose != forChange && err == nil, q.purpose == ForFirstAnswer:
 		m.endQuery(q)
 		f.End(q.Done, proto.Index(found.number), nil)
 	case err != nil:
-		_, q.isRefused = proto.AsRemoteError(err)
-		q.lastError = proto.ErrorText(err)
+		q.noteFailure(err)
 	default:
 		q.incarnations[e.From] = found
 		switch {
@@ -198,13 +207,21 @@ func (m *Members) Answered(f Facts, question proto.Index, e *core.ResponseReceiv
 			m.changeTo(f, q.ChangeRequested, q.incarnations)
 		}
 	}
-	return q.purpose == forSlot
 }
 
-// hasTriedAddress reports whether a question has gone to the address that a query names. A host stays at the address
-// of its other groups until calls have failed there, for up to two election timeouts, and may then try a third one.
-func (q *query) hasTriedAddress(t *part.Turn) bool {
-	return !t.IsHosted || t.Now >= q.began+5*t.ElectionTimeout()
+func (q *query) noteFailure(err error) {
+	_, q.isRefused = proto.AsRemoteError(err)
+	q.lastError = proto.ErrorText(err)
+}
+
+// addressOf returns the address that a query names for a newcomer.
+func (q *query) addressOf(id proto.NodeID) string {
+	return q.Changes[slices.IndexFunc(q.Changes, func(c proto.MemberChange) bool { return c.Member.ID == id })].Member.Address
+}
+
+func (q *query) stillAnswers(t *part.Turn, id proto.NodeID, at string) error {
+	return fmt.Errorf("%w: %s still answers at %s, and host %s has one address for it in all groups: stop it before it moves to %s",
+		proto.ErrOtherDisk, id, at, t.ID(), q.addressOf(id))
 }
 
 func (q *query) isOverdue(t *part.Turn) bool {
@@ -220,6 +237,9 @@ func (m *Members) advanceQueries(f Facts) {
 		case q.MayAwaitIncarnation && !q.isRefused && f.Now >= q.began+timeout:
 			m.endQuery(q)
 			m.changeTo(f, q.ChangeRequested, map[proto.NodeID]incarnation{q.missing()[0]: {number: proto.AwaitedIncarnation}})
+		case q.isOverdue(f.Turn) && q.NeedsAddress && q.refusedAt != "":
+			m.endQuery(q)
+			f.End(q.Done, 0, q.stillAnswers(f.Turn, q.missing()[0], q.refusedAt))
 		case q.isOverdue(f.Turn):
 			m.endQuery(q)
 			f.End(q.Done, 0, silentNewcomer(f.Turn, q.missing()[0], q.lastError))

@@ -155,9 +155,3 @@ func (t *Turn) KeepsVote(id proto.NodeID) bool {
 
 // HoldsVote reports whether a member votes, or gets its vote back after a repair.
 func (t *Turn) HoldsVote(id proto.NodeID) bool { return t.Configuration().Slot(id).HoldsVote() }
-
-// Whereabouts says how sure the address of a member is.
-type Whereabouts struct {
-	HasOneAddress bool // there is no other to try
-	MayHaveMoved  bool // it has stated another than the log has
-}

@@ -27,7 +27,7 @@ func (p *Peers) noteReportedLeader(t *part.Turn, from proto.NodeID, r *proto.Vot
 		return
 	}
 	if _, known := t.Configuration().Member(r.Leader); known {
-		p.book.RecordAdvertised(r.Leader, r.LeaderAddress)
+		p.book.RecordStated(r.Leader, r.LeaderAddress)
 	} else {
 		p.book.RecordNewLeader(r.Leader, r.LeaderAddress)
 	}
@@ -37,10 +37,10 @@ func (p *Peers) noteReportedLeader(t *part.Turn, from proto.NodeID, r *proto.Vot
 	}
 }
 
-// NoteVoteFailed tries the next address. A leader that has refused the request, because the log of this node names its earlier
+// NoteVoteFailed records a failed vote request. A leader that has refused the request, because the log of this node names its earlier
 // incarnation, is asked who it is. It would otherwise never get to answer with a dismissal.
 func (p *Peers) NoteVoteFailed(t *part.Turn, e *core.ResponseReceived) {
-	p.book.RecordResult(e.From, e.Err, 1)
+	p.book.RetryLeader()
 	if e.From == p.reportedLeader && t.Leader() == "" && errors.Is(e.Err, proto.ErrOtherDisk) {
 		p.reportedLeader = ""
 		identify(t, e.From, 0)
@@ -53,7 +53,7 @@ func (p *Peers) NoteLeaderOfLostDisk(t *part.Turn, h proto.Header, address strin
 	mayAsk := len(p.settings.Peers) > 0 || isInvitation
 	if mayAsk && t.Configuration().Index == 0 && (t.IsNew() || h.Fingerprint == t.Settings().Fingerprint) {
 		p.book.RecordNewLeader(h.From, address)
-		p.book.RecordAdvertised(h.From, address) // in case it is in Peers with another address
+		p.book.RecordStated(h.From, address) // in case it is in Peers with another address
 	}
 }
 

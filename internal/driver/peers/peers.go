@@ -38,24 +38,9 @@ type Settings struct {
 	SkipsProbes     bool                    // for tests that name each message
 }
 
-type (
-	// AddressInUse reports that the host reaches a node at another address than this replica has chosen. The
-	// replica's calls succeed, so it would never try that address, and its log would keep the old one.
-	AddressInUse struct {
-		ID      proto.NodeID
-		Address string
-	}
-	// JoinAsked reports the end of a join request. Err is set if the peer did not answer or belongs to another cluster.
-	JoinAsked struct {
-		Peer proto.NodeID
-		Err  error
-	}
-	// InitialMembersNamed has the transport learn where the nodes listen that a call of Node.Found asks.
-	InitialMembersNamed struct{ Members []proto.Member }
-)
+// InitialMembersNamed has the transport learn where the nodes listen that a call of Node.Found asks.
+type InitialMembersNamed struct{ Members []proto.Member }
 
-func (AddressInUse) IsEvent()        {}
-func (JoinAsked) IsEvent()           {}
 func (InitialMembersNamed) IsEvent() {}
 
 // New returns what a node knows at its start.
@@ -80,23 +65,8 @@ func (p *Peers) AddNeed(t *part.Turn, n *part.Need) {
 	n.IsUnsettled = n.IsUnsettled || len(p.survey.foreign) > 0 || p.survey.leaderSeesOther
 }
 
-// NoteInUse records an AddressInUse.
-func (p *Peers) NoteInUse(e AddressInUse) { p.book.RecordInUse(e.ID, e.Address) }
-
 // NoteInitialMembers records an InitialMembersNamed.
 func (p *Peers) NoteInitialMembers(members []proto.Member) { p.book.RecordInitialMembers(members) }
-
-// NoteJoinAsked lets a node without a log try another address. Other nodes learn that from their vote requests.
-func (p *Peers) NoteJoinAsked(t *part.Turn, e JoinAsked) {
-	if t.Configuration().Index == 0 {
-		p.book.RecordResult(e.Peer, e.Err, 1)
-	}
-}
-
-// NoteResult records the end of a call that is made again and again.
-func (p *Peers) NoteResult(to proto.NodeID, err error) {
-	p.book.RecordResult(to, err, addresses.TriesPerAddress)
-}
 
 // NoteRequest learns from a request that this node has accepted.
 func (p *Peers) NoteRequest(t *part.Turn, request proto.PeerRequest) {
@@ -110,7 +80,7 @@ func (p *Peers) NoteRequest(t *part.Turn, request proto.PeerRequest) {
 	}
 	if p.book.IsNews(h.From, address) {
 		if _, member := t.Configuration().Member(h.From); member && t.CheckAnswer(h.From, h.Incarnation) == nil {
-			p.book.RecordAdvertised(h.From, address)
+			p.book.RecordStated(h.From, address)
 		}
 	}
 }
@@ -119,13 +89,14 @@ func (p *Peers) NoteRequest(t *part.Turn, request proto.PeerRequest) {
 func (p *Peers) NoteResponse(t *part.Turn, e *core.ResponseReceived, receipt core.Receipt) {
 	switch {
 	case receipt.Refusal != nil:
-		p.NoteResult(e.From, receipt.Refusal)
 		p.Reject(t, e.From, receipt.Refusal)
 	case receipt.IsOfMember:
 		_, _, address := proto.ResponderOf(e.Response)
-		p.NoteResult(e.From, nil)
+		if e.Address != "" { // before it states that address: this call may have left before the log got a newer one
+			p.book.RecordAnswer(e.From, e.Address)
+		}
 		part.Drop(&p.refusals.reasons, e.From)
-		p.book.RecordAdvertised(e.From, address)
+		p.book.RecordStated(e.From, address)
 	}
 	switch r := e.Response.(type) {
 	case *proto.HeartbeatResponse:
@@ -140,7 +111,7 @@ func (p *Peers) NoteResponse(t *part.Turn, e *core.ResponseReceived, receipt cor
 }
 
 // NoteHeartbeat reads one that this node has accepted in a term. It tests the address of a leader that may have moved, because
-// forwarded calls and reads need it. A failure selects the next address, which the next heartbeat tests.
+// forwarded calls and reads need it. After a failure the next heartbeat tests again.
 func (p *Peers) NoteHeartbeat(t *part.Turn, beat *proto.Heartbeat, term proto.Term) {
 	p.checkTimeouts(t, beat.From, beat.Interval, beat.Timeout)
 	if beat.Term == term && p.book.TryLeader(beat.From, beat.Term) {
@@ -151,36 +122,25 @@ func (p *Peers) NoteHeartbeat(t *part.Turn, beat *proto.Heartbeat, term proto.Te
 // NewLeader returns a leader that the log does not know yet, or "".
 func (p *Peers) NewLeader() proto.NodeID { return p.book.NewLeader() }
 
-// Logged returns the address of a member in the log.
-func (p *Peers) Logged(id proto.NodeID) string { return p.book.Logged(id) }
-
-// Whereabouts says how sure the address of a member is.
-func (p *Peers) Whereabouts(id proto.NodeID) part.Whereabouts {
-	return part.Whereabouts{HasOneAddress: p.book.IsOnlyOneKnown(id), MayHaveMoved: p.book.MayHaveMoved(id)}
-}
-
-// EndSearch returns to the address in the log for a member that an idle leader leaves out.
-func (p *Peers) EndSearch(id proto.NodeID) { p.book.EndSearch(id) }
-
 // IsOutdated reports whether Addresses is due. revision grows when the newcomers change.
 func (p *Peers) IsOutdated(t *part.Turn, revision uint64) bool {
 	return p.book.IsOutdated(t.Reconfigured() + revision)
 }
 
-// Addresses returns those that the transport is to use, or nil if it has them already. They are those of members, of nodes that were
+// Addresses returns the candidates, or nil if they have not changed. They are those of members, of nodes that were
 // removed not long ago, and of nodes that are to be added.
-func (p *Peers) Addresses(t *part.Turn, revision uint64, newcomers []proto.Member) map[proto.NodeID]string {
+func (p *Peers) Addresses(t *part.Turn, revision uint64, newcomers []proto.Member) map[proto.NodeID]proto.Candidates {
 	v := addresses.View{
 		Configurations: slices.Collect(t.KnownConfigurations), Reconfigured: t.Reconfigured() + revision, Surveyed: p.survey.asking,
-		Newcomers: newcomers, MayAskToJoin: t.Settings().Begins.Joins(), Ticket: p.settings.TicketAddresses,
+		Newcomers: newcomers, MayAskToJoin: t.Settings().Begins.Joins(), Ticket: p.settings.TicketAddresses, IsHosted: t.IsHosted,
 	}
 	for _, f := range t.Followers {
 		v.Followers = append(v.Followers, f.ID())
 	}
 	book := p.book.Update(v)
 	if book != nil && t.Configuration().Index > 0 {
-		maps.DeleteFunc(p.refusals.reasons, func(id proto.NodeID, _ string) bool { return book[id] == "" })
-		maps.DeleteFunc(p.refusals.loggedAt, func(id proto.NodeID, _ time.Duration) bool { return book[id] == "" })
+		maps.DeleteFunc(p.refusals.reasons, func(id proto.NodeID, _ string) bool { return book[id].First == "" })
+		maps.DeleteFunc(p.refusals.loggedAt, func(id proto.NodeID, _ time.Duration) bool { return book[id].First == "" })
 	}
 	return book
 }

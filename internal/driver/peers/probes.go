@@ -114,9 +114,6 @@ func (p *Peers) NoteProbed(t *part.Turn, request *proto.ForwardRequest, e *core.
 		t.Warn("link is unfit", e.From, "%s", finding)
 	}
 	part.Drop(&p.probes.calls, request)
-	if leader := t.Leader(); leader != "" && leader != t.ID() && leader != e.From { // no other call tests that address
-		p.NoteResult(e.From, e.Err)
-	}
 }
 
 // AnswerProbe answers that of a peer.

@@ -9,7 +9,7 @@ import (
 
 // A leader on a busy host omits heartbeats even before it sleeps, because each message there delays the others.
 
-// AwaitsHost reports whether a busy host has not heard a follower's host since a heartbeat to it has failed. If it has one address, the
+// AwaitsHost reports whether a busy host has not heard a follower's host since a heartbeat to it has failed. The
 // pulses will show when it is back. Thousands of groups that each kept trying would leave no time for those that must elect.
 func AwaitsHost(t *part.Turn, p *part.Follower) bool {
 	if !t.Allowance.IsBusy || p.LastError() == "" {

@@ -15,9 +15,9 @@ import (
 const (
 	idleIntervals = 2 // heartbeat intervals without news before an offer
 
-	// searchTimeouts is for how many election timeouts an idle leader tries the addresses of a follower, or sends heartbeats at
-	// the usual rate to one that only refuses.
-	searchTimeouts = 4
+	// patientTimeouts is for how many election timeouts an idle leader awaits the answer to an offer, or sends heartbeats at
+	// the usual rate to a follower that only refuses.
+	patientTimeouts = 4
 )
 
 // news is what distinguishes the heartbeats of an idle leader.
@@ -98,8 +98,8 @@ func (g *Group) RestsUntil(id proto.NodeID) time.Duration {
 	return 0
 }
 
-// Lead makes the offers that are due, and reports whether the leader sleeps. places has the whereabouts of the followers, in their order.
-func (g *Group) Lead(t *part.Turn, support Support, places []part.Whereabouts) (isAsleep bool) {
+// Lead makes the offers that are due, and reports whether the leader sleeps.
+func (g *Group) Lead(t *part.Turn, support Support) (isAsleep bool) {
 	l := &g.leading
 	if present := (news{t.Term(), t.Log().Last(), support, t.ReadRound()}); present != l.news {
 		g.WakeLeader()
@@ -122,10 +122,10 @@ func (g *Group) Lead(t *part.Turn, support Support, places []part.Whereabouts) (
 		return proto.BoolToUint(r == nil || r.state == agreed) // the leader has none
 	}) == 1
 	isAsleep = true
-	for i, p := range t.Followers {
+	for _, p := range t.Followers {
 		r := g.restOf(p.ID())
 		if r != nil {
-			g.advanceLeavingOut(t, p, places[i], r, hasMajority)
+			g.advanceLeavingOut(t, p, r, hasMajority)
 		}
 		isAsleep = isAsleep && r != nil && r.until == core.Never
 	}
@@ -139,7 +139,7 @@ func (g *Group) advanceOffer(t *part.Turn, p *part.Follower, r *rest) {
 		g.offers++
 		r.state, r.since, r.link, r.offer = offered, t.Now, link.ID, g.offers
 		g.notify(r, proto.SleepNotice{Sleeps: true, Last: t.Log().Last(), LeaderIncarnation: t.Settings().Incarnation, FollowerIncarnation: p.Incarnation()})
-	case r.state == offered && t.Now >= r.since+searchTimeouts*t.ElectionTimeout(): // no replica was there to answer
+	case r.state == offered && t.Now >= r.since+patientTimeouts*t.ElectionTimeout(): // no replica was there to answer
 		g.resumeHeartbeats(t.Now, t.Round(), r)
 	case r.state == agreed && !isFit(t, p):
 		g.resumeHeartbeats(t.Now, t.Round(), r)
@@ -147,22 +147,22 @@ func (g *Group) advanceOffer(t *part.Turn, p *part.Follower, r *rest) {
 }
 
 // advanceLeavingOut decides which followers get no heartbeats. One whose host answers for it with refusals has no timer
-// to keep quiet, and gets one heartbeat per election timeout. So does an absent one that may be at either of two addresses.
-func (g *Group) advanceLeavingOut(t *part.Turn, p *part.Follower, place part.Whereabouts, r *rest, hasMajority bool) {
+// to keep quiet, and gets one heartbeat per election timeout.
+func (g *Group) advanceLeavingOut(t *part.Turn, p *part.Follower, r *rest, hasMajority bool) {
 	link, isFailing := t.Links().To(r.id), p.LastError() != ""
-	hasSearched := t.Now >= r.since+searchTimeouts*t.ElectionTimeout()
+	hasWaited := t.Now >= r.since+patientTimeouts*t.ElectionTimeout()
 	isSilent := isFailing || t.Now >= p.Contact()+t.ElectionTimeout()/2
 	mayRest := hasMajority && r.state == awake && isSilent && p.Transfer() == nil
 	switch {
 	case r.state == leftOut && !hasMajority:
 		g.resumeHeartbeats(t.Now, t.Round(), r)
-	case mayRest && link.IsAbsent && (hasSearched && !place.MayHaveMoved || place.HasOneAddress):
+	case mayRest && link.IsAbsent:
 		r.state = leftOut
 	}
 	switch {
 	case r.state >= agreed:
 		r.until = core.Never
-	case mayRest && hasSearched && (link.ID != 0 || link.IsAbsent) && isFailing && p.Contact() <= r.since:
+	case mayRest && hasWaited && link.ID != 0 && isFailing && p.Contact() <= r.since:
 		r.until = p.HeartbeatSentAt() + t.ElectionTimeout()
 	default:
 		r.until = 0

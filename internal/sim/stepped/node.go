@@ -37,7 +37,7 @@ func Start(settings Settings, host Host) (*Node, error) {
 	n := &Node{host: host, storage: storage, appends: map[proto.NodeID]*proto.AppendEntries{}}
 	settings.Replica.Procedures.Begins = proto.AsMember // the host adds the members
 	n.replica = replica.New(settings.Replica, settings.Machine, n)
-	if _, err := n.replica.Start(context.Background(), storage, nil); err != nil {
+	if err := n.replica.Start(context.Background(), storage, nil); err != nil {
 		return nil, err
 	}
 	n.replica.Serve()
@@ -136,6 +136,7 @@ func (n *Node) CallBack(done replica.Caller, result proto.Result, err error) {
 
 // The host finds peers by their IDs, sees no process end, and keeps no log.
 
+func (n *Node) NamePeers(map[proto.NodeID]proto.Candidates)  {}
 func (n *Node) UpdatePeers(map[proto.NodeID]string)          {}
 func (n *Node) WatchLeader(proto.Term, proto.NodeID, uint64) {}
 func (n *Node) Log(core.LogLine, error)                      {}

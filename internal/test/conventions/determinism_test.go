@@ -46,7 +46,7 @@ func TestCoreIsPure(t *testing.T) {
 
 // A replica or a host gets time and concurrency from its env, so that a simulation can supply them.
 func TestReplicaHasNoGoroutineOrClock(t *testing.T) {
-	for _, s := range sources(t, "internal/replica", "internal/host", "internal/host/overview") {
+	for _, s := range sources(t, "internal/replica", "internal/host", "internal/host/overview", "internal/route") {
 		for _, path := range s.imports() {
 			assert.NotContains(t, []string{"crypto/rand", "math/rand/v2", "net", "os", "go.uber.org/zap"}, path, "%s imports it", s.name)
 		}

@@ -278,23 +278,34 @@ func TestLateLeaderIsNotReadyUntilAWipedVoterIsBack(t *testing.T) {
 	}
 }
 
-// Only the replica knows the first address of c, from Create. It tries both in turn while it is awake.
-func TestBusyLeaderIsNotReadyWhileItTriesTwoAddresses(t *testing.T) {
+// The first address of c stays a candidate if it is in the Peers of the host, but not if only Create has named it.
+func TestHostIsNotReadyWhileItTriesTwoAddresses(t *testing.T) {
 	t.Parallel()
-	inBubble(t, 3, options{connect: overPipes(testenv.NewPipeNetwork())}, func(t *testing.T, f *fleet) {
-		f.sleepOn("a", f.found(1))
-		f.stop("c")
-		f.machines["c"].address = "elsewhere"
-		f.start("c")
-		time.Sleep(convergeTime)
-		f.stop("c")
-		for began := time.Now(); time.Since(began) < convergeTime; time.Sleep(heartbeat) {
-			f.propose(1, "keeps it awake")
-			if time.Since(began) > 2*electionTimeout {
-				require.ErrorContains(t, f.unready("a"), "it looks for c at several addresses")
+	for _, peers := range []map[raft.NodeID]string{nil, {"c": fixture.AddressOf("c")}} {
+		o := options{connect: overPipes(testenv.NewPipeNetwork()), configure: func(c *raft.HostConfig) {
+			if c.ID == "a" {
+				c.Peers = peers
 			}
-		}
-		f.start("c")
-		f.eventually("all hosts are ready", f.areAllReady)
-	})
+		}}
+		inBubble(t, 3, o, func(t *testing.T, f *fleet) {
+			f.sleepOn("a", f.found(1))
+			f.stop("c")
+			f.machines["c"].address = "elsewhere"
+			f.start("c")
+			time.Sleep(convergeTime)
+			f.stop("c")
+			for began := time.Now(); time.Since(began) < 5*electionTimeout; time.Sleep(heartbeat) {
+				f.propose(1, "keeps it awake")
+				switch {
+				case time.Since(began) <= 2*electionTimeout:
+				case peers == nil:
+					require.NoError(t, f.unready("a"))
+				default:
+					require.ErrorContains(t, f.unready("a"), "it looks for c at several addresses")
+				}
+			}
+			f.start("c")
+			f.eventually("all hosts are ready", f.areAllReady)
+		})
+	}
 }

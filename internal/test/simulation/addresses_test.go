@@ -27,15 +27,6 @@ type location struct {
 	addressBook map[proto.NodeID]string
 }
 
-// updatePeers passes on the addresses that the replica has chosen.
-func (n *node) updatePeers(addresses map[proto.NodeID]string) {
-	if n.host != nil {
-		n.tenant.UpdatePeers(addresses)
-	} else {
-		n.addressBook = addresses
-	}
-}
-
 // find returns the node that a request to a member reaches. That may be another node, or a placeholder without a
 // process.
 func (n *node) find(id proto.NodeID) *node {

@@ -43,7 +43,7 @@ func (n *node) tryBadStart(random *rand.Rand) {
 		return
 	}
 	before := m.disk.Files()
-	_, err := replica.New(m.settings, m.machine, env{n}).Start(context.Background(), m.storage, nil)
+	err := replica.New(m.settings, m.machine, env{n}).Start(context.Background(), m.storage, nil)
 	switch {
 	case err == nil || !strings.Contains(err.Error(), m.refusal):
 		n.judge.Failf("bad starts are refused", "%s starts with the error %v, want %q", n.id, err, m.refusal)

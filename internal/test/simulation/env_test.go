@@ -24,7 +24,8 @@ func (e env) Now() time.Duration { return e.n.clock.Now() }
 func (e env) Wake()              { e.n.wake() }
 func (e env) Random() uint64     { return e.n.salts.Uint64() | 1 }
 
-func (e env) UpdatePeers(addresses map[proto.NodeID]string) { e.n.updatePeers(addresses) }
+func (e env) UpdatePeers(addresses map[proto.NodeID]string) { e.n.addressBook = addresses }
+func (e env) NamePeers(map[proto.NodeID]proto.Candidates)   {}
 func (e env) CloseStream(peer proto.NodeID)                 { e.n.closeStream(peer) }
 
 func (e env) CloseStreams() {
@@ -169,10 +170,7 @@ func (n *node) runInProcess(j replica.Job) {
 }
 
 func (e env) Call(_ context.Context, a procedure.AskPeer, done func(*proto.ForwardResponse, error)) {
-	n, process, peer := e.n, e.n.process, a.Request.To
-	if a.Address != "" {
-		n.updatePeers(map[proto.NodeID]string{peer: a.Address})
-	}
+	n, process := e.n, e.n.process
 	a.Timeout = min(a.Timeout, 60*electionTimeout) // a connection that loses a message breaks in the end
 	if a.Request.Kind == proto.ForwardRepair {
 		n.repairAskedUntil = n.world.Now() + a.Timeout

@@ -54,7 +54,7 @@ func (n *node) askFounders(t *host.Tenant) {
 		n.openTenant(t, nil, false)
 		return
 	}
-	n.updatePeers(t.Peers())
+	t.Routes.Name(proto.OnlyAt(t.Peers()))
 	var answers []error
 	for _, request := range questions {
 		n.callPeer(request, heartbeatInterval, func(_ *proto.ForwardResponse, err error) {
@@ -196,13 +196,12 @@ func (e tenantEnv) OpenDisk(ctx context.Context) error {
 		return err
 	}
 	n.ticket, n.lastWriteUnknown = returning, true
-	addresses, err := n.replica.Start(ctx, storage, returning)
+	err = n.replica.Start(ctx, storage, returning)
 	n.reload()
 	if err != nil {
 		return err
 	}
 	n.storage, n.ticket = storage, n.replica.Probe().Ticket()
-	n.updatePeers(addresses)
 	return e.Listen()
 }
 

@@ -99,7 +99,7 @@ func (n *node) startAndEnd(mode vfs.CrashMode, seed uint64, fault func()) error 
 	n.machine = &stateMachine{node: n, store: sim.NewStore()}
 	n.replica = replica.New(n.replicaSettings(), n.machine.resume(), env{n})
 	fault()
-	_, err = n.replica.Start(context.Background(), storage, nil)
+	err = n.replica.Start(context.Background(), storage, nil)
 	_ = store.SnapshotsOf(storage).Close() // the goroutine of a stream would outlive the process
 	n.keepState(mode != vfs.CrashKill)
 	n.replica, n.failing, n.disk = nil, failingNone, n.disk.CrashClone(mode, seed)

@@ -127,7 +127,8 @@ func (e env) OpenDisk(ctx context.Context) error {
 	snapshots := store.SnapshotsOf(storage)
 	snapshots.Options.SyncBytes, snapshots.Options.ChunkBytes = 200, 100
 	snapshots.FS = snapshotFS{snapshots.FS, n}
-	addressBook, err := r.Start(ctx, storage, returning)
+	n.addressBook = r.Routes.Choice() // not that of its last process
+	err = r.Start(ctx, storage, returning)
 	if state, _ = storage.Load(); state.HardState.Incarnation > 0 {
 		n.storage, n.durable = storage, state.HardState
 		n.recordDisk()
@@ -136,7 +137,7 @@ func (e env) OpenDisk(ctx context.Context) error {
 		n.storage = nil
 		return errors.Join(err, storage.Abandon())
 	}
-	n.addressBook, n.lastWriteUnknown, n.ticket = addressBook, false, r.Probe().Ticket()
+	n.lastWriteUnknown, n.ticket = false, r.Probe().Ticket()
 	return nil
 }
 

@@ -87,14 +87,10 @@ func sendCall[Request, Response any, Q interface {
 // calls, because a transport must deliver commands at most once.
 func (n *node) carry(to *node, message proto.PeerRequest, timeout time.Duration, arrive func([]byte, proto.Responder), answer func([]byte, error)) {
 	ended, arrived, request := false, false, mustEncode(message)
-	listener := n.listener()
 	self := n.id // the node may be renamed before the answer
 	end := func(response []byte, err error) {
 		if !ended {
 			ended = true
-			if n.host != nil && n.listener() == listener {
-				n.host.shared.NoteResult(proto.HeaderOf(message).To, timeout, err)
-			}
 			answer(response, err)
 		}
 	}

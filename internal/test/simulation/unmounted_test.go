@@ -92,6 +92,6 @@ func (n *node) tryStart(disk *vfs.Memory, state *machineSnapshot) error {
 		machine.load(state)
 	}
 	settings.Core.Group, settings.Driver.StopOnDivergence = n.group, false
-	_, err = replica.New(settings, machine.Funcs(), env{n}).Start(context.Background(), storage, nil)
+	err = replica.New(settings, machine.Funcs(), env{n}).Start(context.Background(), storage, nil)
 	return err
 }

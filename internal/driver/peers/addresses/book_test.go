@@ -13,7 +13,11 @@ func TestNodeThatMayAskToJoinKnowsItsPeers(t *testing.T) {
 	logged := []proto.Configuration{{Index: 5, Members: []proto.Member{{ID: "a", Address: "logged"}}}}
 	for mayAsk, want := range map[bool]map[proto.NodeID]string{false: {"a": "logged"}, true: {"a": "logged", "e": "configured"}} {
 		a := New(map[proto.NodeID]string{"e": "configured"}, false)
-		require.Equal(t, want, a.Update(View{Configurations: logged, MayAskToJoin: mayAsk}))
+		got := map[proto.NodeID]string{}
+		for id, c := range a.Update(View{Configurations: logged, MayAskToJoin: mayAsk}) {
+			got[id] = c.First
+		}
+		require.Equal(t, want, got)
 	}
 }
 
@@ -22,9 +26,9 @@ func TestStrangersThatClaimToLeadAreForgotten(t *testing.T) {
 	for _, stranger := range []proto.NodeID{"x", "y", "z"} {
 		for _, id := range []proto.NodeID{stranger, "last"} {
 			a.RecordNewLeader(id, "address")
-			a.RecordAdvertised(id, "address")
+			a.RecordStated(id, "address")
 		}
 		a.Update(View{Configurations: []proto.Configuration{{}}})
 	}
-	require.Equal(t, map[proto.NodeID]string{"last": "address"}, a.advertised)
+	require.Equal(t, map[proto.NodeID]string{"last": "address"}, a.stated)
 }

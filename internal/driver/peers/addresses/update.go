@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/raft/raft/internal/driver/part"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -17,6 +18,7 @@ type View struct {
 	Newcomers      []proto.Member          // that are to be added
 	MayAskToJoin   bool                    // any of Config.Peers
 	Ticket         map[proto.NodeID]string // the addresses in the ticket of a repair
+	IsHosted       bool
 }
 
 // Outdate has the next Update take place, because the View has changed.
@@ -25,82 +27,86 @@ func (a *Book) Outdate() { a.changed = true }
 // IsOutdated reports whether Update is due.
 func (a *Book) IsOutdated(reconfigured uint64) bool { return a.changed || a.builtFor != reconfigured }
 
-// Update returns the addresses that the transport is to use, or nil if it has them already.
-func (a *Book) Update(v View) map[proto.NodeID]string {
+// Update returns the candidates, or nil if they are the same as last time.
+func (a *Book) Update(v View) map[proto.NodeID]proto.Candidates {
 	inForce := v.Configurations[len(v.Configurations)-1]
 	a.changed, a.builtFor = false, v.Reconfigured
 	if _, isKnown := inForce.Member(a.newLeader.ID); isKnown {
 		a.newLeader = proto.Member{}
 	}
-	book := a.outsideTheLog(v, inForce.Index == 0)
-	a.recordLogged(inForce.Members)
+	a.recordLogged(inForce.Members, v.IsHosted)
+	named := a.outsideTheLog(v, inForce.Index == 0)
 	for _, one := range v.Configurations {
 		for _, m := range one.Members {
-			book[m.ID] = a.pick(m.ID, m.Address)
+			named[m.ID] = a.candidates(m.ID, m.Address)
 		}
 	}
 	for _, m := range inForce.Vacancies {
 		if inForce.Intents[m.ID].Generation > 0 {
-			book[m.ID] = m.Address
+			named[m.ID] = proto.Candidates{First: m.Address}
 		}
 	}
 	for _, m := range v.Newcomers {
-		book[m.ID] = m.Address
+		named[m.ID] = proto.Candidates{First: m.Address}
 	}
-	defer a.forgetUnused() // also if the book is the same, because strangers may have come and gone since the last one
-	if maps.Equal(a.current, book) {
+	for _, known := range []map[proto.NodeID]string{a.stated, a.found, a.logged} { // strangers may have come and gone since the last time
+		maps.DeleteFunc(known, func(id proto.NodeID, _ string) bool { return named[id].First == "" })
+	}
+	if maps.Equal(a.named, named) {
 		return nil
 	}
-	a.current, a.moved = book, a.moved || len(a.inUse) > 0
-	return book
+	a.named = named
+	return named
 }
 
-// outsideTheLog returns the addresses that count unless a configuration has another.
-func (a *Book) outsideTheLog(v View, hasNoLog bool) map[proto.NodeID]string {
-	book := map[proto.NodeID]string{}
+// candidates leaves out repetitions, so that a member that states what is known changes nothing.
+func (a *Book) candidates(id proto.NodeID, first string) proto.Candidates {
+	c := proto.Candidates{First: first, Stated: a.stated[id], Configured: a.configured[id]}
+	if c.Stated == first {
+		c.Stated = ""
+	}
+	return c
+}
+
+// outsideTheLog returns the candidates that count unless a configuration has others.
+func (a *Book) outsideTheLog(v View, hasNoLog bool) map[proto.NodeID]proto.Candidates {
+	named := map[proto.NodeID]proto.Candidates{}
 	if hasNoLog {
-		maps.Copy(book, a.initialMembers)
+		named = proto.OnlyAt(a.initialMembers)
 	}
 	for _, id := range v.Surveyed {
 		if address := a.configured[id]; address != "" {
-			book[id] = address
+			named[id] = proto.Candidates{First: address}
 		}
 	}
 	for _, id := range v.Followers {
-		if address := a.current[id]; address != "" {
-			book[id] = address
+		if c, isNamed := a.named[id]; isNamed {
+			named[id] = c
 		}
 	}
 	if a.newLeader.ID != "" {
-		book[a.newLeader.ID] = a.newLeader.Address
+		named[a.newLeader.ID] = proto.Candidates{First: a.newLeader.Address}
 	}
 	if hasNoLog || v.MayAskToJoin {
-		for id := range a.configured {
-			book[id] = a.pick(id, cmp.Or(v.Ticket[id], a.configured[id]))
+		for id, address := range a.configured {
+			named[id] = a.candidates(id, cmp.Or(v.Ticket[id], address))
 		}
 	}
-	return book
+	return named
 }
 
-func (a *Book) recordLogged(members []proto.Member) {
+// recordLogged follows the moves in the log. So do the Peers of a replica on a host: nobody can correct them, and the
+// host is not ready while it has several addresses for an absent peer.
+func (a *Book) recordLogged(members []proto.Member, isHosted bool) {
 	for _, m := range members {
 		if before := a.logged[m.ID]; before != "" && before != m.Address {
-			delete(a.advertised, m.ID)     // the log has a newer address
-			delete(a.lastAdvertised, m.ID) // but perhaps the member has not moved yet
-			delete(a.turns, m.ID)
-			a.tried = attempt{}
+			delete(a.stated, m.ID) // it says so again if it has not moved yet
+			part.Drop(&a.found, m.ID)
+			if isHosted && a.configured[m.ID] == before {
+				a.configured[m.ID] = m.Address
+			}
 		}
 		a.logged[m.ID] = m.Address
-	}
-}
-
-// forgetUnused forgets what is known about nodes that are not members and are not to be added.
-func (a *Book) forgetUnused() {
-	for _, known := range []map[proto.NodeID]string{a.lastAdvertised, a.advertised, a.logged} {
-		maps.DeleteFunc(known, func(id proto.NodeID, _ string) bool { return a.current[id] == "" })
-	}
-	for _, known := range []map[proto.NodeID]int{a.failures, a.turns} {
-		maps.DeleteFunc(known, func(id proto.NodeID, _ int) bool { return a.current[id] == "" })
 	}
 }
 
@@ -116,10 +122,9 @@ func (a *Book) OwesOwnAddress() bool { return a.proposeOwn }
 // Moves returns the changes that give members the addresses at which they have answered. own is this node, at the address
 // where it listens. It moves too with statesOwn, or if another member has taken its old address.
 func (a *Book) Moves(c proto.Configuration, own proto.Member, statesOwn bool) (moves []proto.MemberChange) {
-	for _, id := range proto.SortedKeys(a.advertised) {
-		m, isMember := c.Member(id)
-		if found := a.current[id]; isMember && found == a.advertised[id] && found != m.Address && a.failures[id] == 0 {
-			m.Address = found
+	for _, id := range proto.SortedKeys(a.found) {
+		if m, isMember := c.Member(id); isMember && m.Address == a.logged[id] { // otherwise the log has just got a newer address
+			m.Address = a.found[id]
 			moves = append(moves, proto.MemberChange{Kind: proto.ChangeUpdate, Member: m})
 		}
 	}
