@@ -20,7 +20,7 @@ type query struct {
 	purpose         QueryPurpose
 	generation      proto.Index                  // of that slot
 	number          proto.Index                  // of the question
-	began           time.Duration                // when the first question was sent
+	began           time.Duration                // when the first question was sent, or the change last had to wait
 	since           time.Duration                // when the present one was first sent
 	incarnations    map[proto.NodeID]incarnation // zero: no answer yet
 	askAt           time.Duration                // when the question is repeated
@@ -197,16 +197,25 @@ func (m *Members) Answered(f Facts, question proto.Index, e *core.ResponseReceiv
 		q.noteFailure(err)
 	default:
 		q.incarnations[e.From] = found
-		switch {
-		case len(q.missing()) > 0:
-		case f.Now >= q.since+f.ElectionTimeout():
-			m.renew(f.Turn, q) // the first to answer may have lost their disks since
-			q.send(f.Turn, q.missing(), 0)
-		default:
-			m.endQuery(q)
-			m.changeTo(f, q.ChangeRequested, q.incarnations)
+		if len(q.missing()) == 0 {
+			m.finishQuery(f, q)
 		}
 	}
+}
+
+// finishQuery makes a change whose newcomers have all answered. One that has to wait keeps the answers for as long as they count.
+func (m *Members) finishQuery(f Facts, q *query) {
+	if f.Now >= q.since+f.ElectionTimeout() {
+		m.renew(f.Turn, q) // they may have lost their disks since
+		q.send(f.Turn, q.missing(), 0)
+		return
+	}
+	if _, err := m.checkedChange(f, q.ChangeRequested, q.incarnations); errors.Is(err, core.ErrTooEarly) {
+		q.began = f.Now
+		return
+	}
+	m.endQuery(q)
+	m.changeTo(f, q.ChangeRequested, q.incarnations)
 }
 
 func (q *query) noteFailure(err error) {
@@ -234,6 +243,8 @@ func (m *Members) advanceQueries(f Facts) {
 	timeout := f.ElectionTimeout()
 	for _, q := range m.queries {
 		switch {
+		case len(q.missing()) == 0:
+			m.finishQuery(f, q)
 		case q.MayAwaitIncarnation && !q.isRefused && f.Now >= q.began+timeout:
 			m.endQuery(q)
 			m.changeTo(f, q.ChangeRequested, map[proto.NodeID]incarnation{q.missing()[0]: {number: proto.AwaitedIncarnation}})

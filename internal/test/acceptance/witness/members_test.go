@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -95,6 +96,33 @@ func TestChangeWaitsUntilTheNewDataVoterHasEverything(t *testing.T) {
 		require.NoError(t, <-ended)
 		c.Kill("a")
 		c.requireWritten("c")
+	})
+}
+
+// Only the answer shows that c is no witness, and so that the change has to wait for b.
+func TestWaitingAdditionAsksItsNewcomerOncePerElectionTimeout(t *testing.T) {
+	inCluster(t, 2, fixture.Options{}, func(t *testing.T, c *cluster) {
+		c.Join("c")
+		c.DelayAll(time.Millisecond)
+		var questions atomic.Int64
+		c.Network.Intercept(func(from, to raft.NodeID, message any) raft.Verdict {
+			if _, isQuestion := message.(*raft.VoteRequest); isQuestion && from == "a" && to == "c" {
+				questions.Add(1)
+			}
+			_, isEntries := message.(*raft.AppendEntries)
+			return raft.Verdict{Drop: isEntries && to == "b"}
+		})
+		c.write("a", 1)
+		ended := make(chan error, 1)
+		go func() { ended <- fixture.Changing(addition("c", raft.Voter))(t.Context(), c.Node("a")) }()
+		const timeouts = 12 // more than a silent newcomer gets
+		time.Sleep(timeouts * electionTimeout)
+		require.Empty(t, ended)
+		require.InDelta(t, timeouts, questions.Load(), 2)
+
+		c.Network.Intercept(nil)
+		require.NoError(t, <-ended)
+		require.Equal(t, "a:voter b:voter c:voter w:voter ", c.Roles("a"))
 	})
 }
 
