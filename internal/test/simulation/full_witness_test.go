@@ -34,10 +34,7 @@ func (s *simulation) waitsForData(follows func(*node) bool) bool {
 
 // relieveWitness does what the error of a full witness advises, if data voters are away for good.
 func (s *simulation) relieveWitness() {
-	awaitsOperator := func(n *node) bool {
-		return n.driver != nil && n.last == 0 && n.isBlankIn(s.members.committed) && !n.driver.Settings().Begins.Joins()
-	}
-	follows := func(n *node) bool { return !n.keptAway && !n.lost && !awaitsOperator(n) }
+	follows := func(n *node) bool { return !n.keptAway && !n.lost }
 	if leader := s.leader(); leader != nil && s.excuse(fullWitness, s.waitsForData(follows)) {
 		operator{s, leader, s.random}.demoteAbsent(follows)
 	}

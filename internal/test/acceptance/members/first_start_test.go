@@ -122,6 +122,20 @@ func TestInitialMemberThatTheLastReleaseNeverHeardFromNeedsNoAdmit(t *testing.T)
 	}
 }
 
+// Its refusal shows that it has not begun with the others, so there is nothing to wait for.
+func TestEmptyInitialMemberOfTheLastReleaseIsAddedAtOnce(t *testing.T) {
+	fixture.PlainOnly(t, "it writes the storage of a plain node")
+	t.Parallel()
+	withAndWithoutJoin(t, 3, func(t *testing.T, c *fixture.Cluster) {
+		c.BeginBlank("a", "b")
+		c.Start("a", "b")
+		c.Propose(c.Leader(), "x")
+		c.Start("c")
+		c.Eventually(2*electionTimeout, "c to get the log", func() bool { return len(c.Applied("c")) == 1 })
+		c.AwaitRoles("a:voter b:voter c:voter")
+	})
+}
+
 func TestFirstStartThatTheLastReleaseBeganIsCompleted(t *testing.T) {
 	fixture.PlainOnly(t, "it writes the storage of a plain node")
 	t.Parallel()
