@@ -186,8 +186,11 @@ func TestStreamBeginsAgain(t *testing.T) {
 	}
 	for name, end := range map[string]func(c streamCluster){
 		"the receiver restarts": func(c streamCluster) { c.Kill("c"); c.Start("c") },
-		"the leader changes":    func(c streamCluster) { c.MakeLeader("b") },
 		"the leader stops":      func(c streamCluster) { c.Kill("a") },
+		"the leader changes": func(c streamCluster) {
+			c.Network.Bandwidth("b", "c", streamPieces*fixture.PieceBytes) // no rate holds until a has answered b
+			c.MakeLeader("b")
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inStreamCluster(t, nil, func(t *testing.T, c streamCluster) {
