@@ -146,6 +146,23 @@ func TestDeadVoterIsRemovedAfterItsSuccessorHasCome(t *testing.T) {
 	}
 }
 
+// The first successor makes the number odd, which counts as growth. Each later one takes the place of the last dead voter.
+func TestEarlySuccessorsCostAnEvenClusterNoFailureToSpare(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 4, fixture.Options{Configure: removingDead})
+		for _, pair := range [][2]raft.NodeID{{"e", "a"}, {"f", "b"}, {"g", "c"}} {
+			c.Join(pair[0])
+			require.NoError(t, c.Node(pair[1]).EnsureMember(t.Context(), fixture.Member(pair[0])))
+			c.Kill(pair[1])
+			time.Sleep(2 * deadAfter)
+		}
+		require.Equal(t, "c:voter d:voter e:voter f:voter g:voter ", c.Roles("g"))
+		c.Kill("d")
+		c.Propose(c.Leader(), "one failure is to spare, as among four")
+	})
+}
+
 func TestClusterKeepsTheSizeThatItWasGiven(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
