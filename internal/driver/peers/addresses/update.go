@@ -123,7 +123,7 @@ func (a *Book) OwesOwnAddress() bool { return a.proposeOwn }
 // where it listens. It moves too with statesOwn, or if another member has taken its old address.
 func (a *Book) Moves(c proto.Configuration, own proto.Member, statesOwn bool) (moves []proto.MemberChange) {
 	for _, id := range proto.SortedKeys(a.found) {
-		if m, isMember := c.Member(id); isMember && m.Address == a.logged[id] { // otherwise the log has just got a newer address
+		if m, isMember := c.Member(id); isMember && m.Address != a.found[id] && m.Address == a.logged[id] { // or the log has just got a newer one
 			m.Address = a.found[id]
 			moves = append(moves, proto.MemberChange{Kind: proto.ChangeUpdate, Member: m})
 		}
