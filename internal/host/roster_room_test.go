@@ -3,11 +3,36 @@ package host
 import (
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/store/wal"
 )
+
+// idleEnv is an [Env] for a host whose replicas do not run.
+type idleEnv struct{ Env }
+
+func (idleEnv) Now() time.Duration                  { return 0 }
+func (idleEnv) UpdatePeers(map[proto.NodeID]string) {}
+func (idleEnv) Start(*Tenant)                       {}
+func (idleEnv) WakeWriter()                         {}
+func (idleEnv) WakePulser()                         {}
+func (idleEnv) Fail(error)                          {}
+
+// openIdle returns a host with one tenant. Its settings know b.
+func openIdle(t *testing.T) (*Host, *Tenant) {
+	h, err := Open(Settings{
+		ID: "a", Peers: map[proto.NodeID]string{"b": "b:1"}, FS: vfs.NewMemory(), Dir: "host", Log: wal.Options{Inline: true},
+		HeartbeatInterval: time.Second / 10, ElectionTimeout: time.Second, MaxGroups: 1,
+	}, idleEnv{})
+	require.NoError(t, err)
+	tenant, err := h.Create(1, nil)
+	require.NoError(t, err)
+	return h, tenant
+}
 
 // sendRosterTo has a peer list the groups from 1 on, all failed and of another cluster.
 func sendRosterTo(t *testing.T, h *Host, from proto.NodeID, groups int) {
@@ -20,7 +45,7 @@ func sendRosterTo(t *testing.T, h *Host, from proto.NodeID, groups int) {
 }
 
 func TestRostersOfStrangersAreBoundedAndLeaveRoomForMembers(t *testing.T) {
-	h, tenant, _ := openWithOldAddress(t)
+	h, tenant := openIdle(t)
 	const half = 2048
 	h.settings.MemoryBytes = 1 << 20
 	tenant.noteCluster(proto.ClusterID{Founding: 1})
@@ -47,7 +72,7 @@ func TestRostersOfKnownHostsAreBounded(t *testing.T) {
 }
 
 func TestHoldersOfAMissingGroupAreBounded(t *testing.T) {
-	h, _, _ := openWithOldAddress(t)
+	h, _ := openIdle(t)
 	for i := range 2 * maxHolders {
 		h.noteGroupsOn(proto.NodeID(fmt.Sprint("x", i)), []proto.GroupID{7, 8})
 	}

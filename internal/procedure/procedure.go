@@ -93,7 +93,6 @@ type ActionResult struct {
 	Err      error
 
 	IsDue       bool // the alarm has come first
-	IsCalled    bool // see [Await]
 	IsAbandoned bool // the action had begun when StepContext.Ended was set, and may still take effect
 }
 

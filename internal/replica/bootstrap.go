@@ -42,7 +42,7 @@ func (q *tasks) noteCall(request proto.PeerRequest) {
 	switch request.(type) {
 	case *proto.VoteRequest, *proto.Heartbeat:
 		if report := q.onCall.Load(); report != nil {
-			(*report)(procedure.ActionResult{IsCalled: true})
+			(*report)(procedure.ActionResult{})
 		}
 	}
 }
