@@ -44,9 +44,9 @@ func (n *Node) Commands(ctx context.Context, from Index) iter.Seq2[Command, erro
 // disk, and may take effect even if ctx ends. If [Node.Commands] could not begin at from, the error matches
 // [ErrCompacted] and the previous request stays.
 //
-// The member still drops the entries if its disk fills, or if a snapshot, a restore or a recovery replaces its log. It
-// then sets Status.RetentionLost. A wiped or repaired member has lost the request too. Like a new one, it sets
-// Status.RetentionLost if its first snapshot covers commands that the sender retained.
+// A new, wiped or repaired member begins with the request of its leader, and gets those entries before it votes. A member
+// still drops the entries if its disk fills, in a restore or a recovery, or if it needs a snapshot from a leader that does not
+// retain them. It then sets Status.RetentionLost.
 func (n *Node) RetainLog(ctx context.Context, from Index) error {
 	return n.replica.RetainLog(ctx, from)
 }

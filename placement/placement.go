@@ -3,8 +3,8 @@
 //
 // A program may do that too. It makes each [Move] by one call on any member of the group. It then plans again, until no move is left.
 //
-// A new replica lacks the entries that others keep for [raft.Node.RetainLog], and no plan waits for their readers. So move the
-// next replica of such a group only once the new one has a RetainedFrom in its status, and no RetentionLost.
+// A new replica gets the entries that its leader keeps for [raft.Node.RetainLog], if its host has the space. No plan counts
+// them, so check RetentionLost in its status before you move the next replica of such a group.
 package placement
 
 import (

@@ -13,6 +13,9 @@ func (c *Core) decideCampaign(now time.Duration, hadLeader bool) bool {
 	switch {
 	case !c.MayLead():
 		c.waitWithoutVote(now)
+	case c.deferred != nil && !hadLeader: // no leader may come without this node
+		c.endDeferral(now)
+		c.restartTimer(now, usualWait)
 	case c.obstacle() != "":
 		c.restartTimer(now, usualWait)
 		c.Info("do not campaign", "", "the election timeout has passed, but %s", c.obstacle())
@@ -37,6 +40,9 @@ func (c *Core) decideOnMajority(now time.Duration) bool {
 func (c *Core) obstacle() string {
 	if c.conditions.Obstacle == "" && c.IsInstalling() {
 		return "a snapshot is replacing the log"
+	}
+	if c.deferred != nil { // it could not win, and its configuration may be ahead of its log
+		return "the log lacks entries that its snapshot covers"
 	}
 	return c.conditions.Obstacle
 }
@@ -66,7 +72,7 @@ func (c *Core) waitWithoutVote(now time.Duration) {
 // of the last committed configuration, and of each later one that is in force on a connected node.
 func (c *Core) campaignInstead(now time.Duration, candidate proto.NodeID) {
 	isOtherIncarnation := c.isMember(c.settings.ID, nil) && !c.Counts(c.configuration)
-	if c.role != proto.Follower || c.MayLead() || isOtherIncarnation || c.ending != nil || c.conditions.Obstacle != "" {
+	if c.role != proto.Follower || c.MayLead() || isOtherIncarnation || c.ending != nil || c.conditions.Obstacle != "" || c.deferred != nil {
 		return
 	}
 	c.Info("ask for pre-votes", candidate, "it needs the vote of this node, which is not a voter but has a more up-to-date log")

@@ -96,7 +96,7 @@ func (c *Core) adoptFrom(entries proto.Entries) error {
 			c.marked = entry.Index
 		}
 		c.NoteFloor(entry)
-		if !proto.IsConfiguration(entry.Kind) {
+		if !proto.IsConfiguration(entry.Kind) || entry.Index <= min(c.configuration.Index, c.snapshot.Index) { // a deferred snapshot has overtaken it
 			continue
 		}
 		next, err := proto.DecodeConfiguration(entry.Index, slices.Clone(entry.Data))
@@ -210,10 +210,10 @@ func (c *Core) configurationEntries() []proto.ConfigurationEntry {
 }
 
 // loadConfigurations restores the configurations that the storage keeps beside the log. It ignores
-// those whose entries are not in the log, and forgets those that are not needed.
+// those whose entries are not in the log, except that of a deferred snapshot, and forgets those that are not needed.
 func (c *Core) loadConfigurations(state proto.HardState) error {
 	for _, entry := range state.Configurations {
-		if entry.Index > c.log.Last() {
+		if entry.Index > c.log.Last() && (c.configuration.Index > 0 || c.log.Compacted().Index == 0) {
 			break
 		}
 		next, err := proto.DecodeConfiguration(entry.Index, entry.Data)

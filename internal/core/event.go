@@ -112,6 +112,7 @@ func (CommandsProposed) IsEvent()      {}
 func (RoundRequested) IsEvent()        {}
 func (ProcessPaused) IsEvent()         {}
 func (Tick) IsEvent()                  {}
+func (DeferralEnded) IsEvent()         {}
 func (Rebuilt) IsEvent()               {}
 func (SaveDone) IsEvent()              {}
 func (Dismissed) IsEvent()             {}

@@ -85,6 +85,9 @@ func (c *Core) handleHeartbeat(now time.Duration, r *proto.Heartbeat, respond pr
 	if c.followLeader(now, r.Term, &r.Header, r.LeaderAddress) {
 		c.failover.noteHeartbeat(r)
 		c.recordQuiet(now, response.Quiet)
+		if c.deferred != nil && r.Match > c.log.Last() {
+			c.endDeferral(now) // that snapshot may have what the log has lost
+		}
 		if r.Match > c.log.Last() {
 			c.replyError(respond, c.stopOlderCopy(r))
 			return

@@ -25,6 +25,7 @@ func (c *State) CheckInvariants() {
 		c.durableChange, c.writingChange, c.lastChange)
 	must(c.log.LastTerm() <= c.currentTerm, "last entry is of the later term %d", c.log.LastTerm())
 	must(!c.IsInstalling() || c.role == proto.Follower, "%s while a snapshot replaces the log", c.role)
+	must(c.deferred == nil || c.deferred.Index > c.commitIndex && c.role != proto.Leader && c.role != proto.Candidate, "%s defers a snapshot at commit index %d", c.role, c.commitIndex)
 	must(c.commitIndex >= c.log.Compacted().Index, "commit index %d is before the compacted entry %d", c.commitIndex, c.log.Compacted().Index)
 	c.log.CheckInvariants(must)
 	must((c.role == proto.Leader) == (c.leader == c.settings.ID), "role %s with leader %q", c.role, c.leader)

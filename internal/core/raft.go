@@ -64,6 +64,8 @@ type State struct {
 	incoming     *Transfer     // the snapshot that a leader is sending
 	partial      proto.Index   // the last entry of an incomplete snapshot, perhaps from before a restart; 0 if there is none
 
+	deferred *proto.SnapshotMetadata // see [State.Deferred]
+
 	role              proto.Role
 	leader            proto.NodeID // in currentTerm; empty if unknown
 	leaderAddress     string
@@ -244,6 +246,8 @@ func (c *Core) Step(now time.Duration, event Event) {
 		c.appendConfiguration(now, e.Next)
 	case HandoverRequested:
 		c.startHandover(now, e)
+	case DeferralEnded:
+		c.endDeferral(now)
 	case Rebuilt:
 		c.handleRebuilt(now, e)
 	case ResignationRequested:
@@ -452,6 +456,7 @@ func (c *Core) NextWrite(now time.Duration) (proto.SaveBatch, bool) {
 	var batch proto.SaveBatch
 	batch.Compacted, batch.Entries = c.log.NextWrite()
 	batch.Commit = min(c.commitIndex, c.log.Submitted()) // the storage never has a commit index beyond its log
+	stored := max(c.log.Submitted(), c.snapshot.Index)   // a deferred snapshot has the configuration in force
 	if c.writingChange != c.lastChange {
 		c.forgetConfigurations(batch.Commit)
 		batch.HardState = &proto.HardState{
@@ -461,11 +466,11 @@ func (c *Core) NextWrite(now time.Duration) (proto.SaveBatch, bool) {
 			Joined:         c.joined,
 			Removed:        c.removed,
 			Learned:        c.learned.Marshal(),
-			Configurations: slices.DeleteFunc(c.configurationEntries(), func(e proto.ConfigurationEntry) bool { return e.Index > c.log.Submitted() }),
+			Configurations: slices.DeleteFunc(c.configurationEntries(), func(e proto.ConfigurationEntry) bool { return e.Index > stored }),
 		}
 	}
 	c.isWriting, c.writingSince, c.writingChange = true, now, c.lastChange
-	if c.configuration.Index > c.log.Submitted() {
+	if c.configuration.Index > stored {
 		c.NoteChange() // the next write includes it, together with its entry
 	}
 	return batch, true

@@ -167,6 +167,7 @@ func (c *Core) handleAppendEntries(now time.Duration, r *proto.AppendEntries, re
 		c.rejectAppend(r, respond, proto.EntryID{Index: index, Term: term})
 		return
 	}
+	c.inheritRetention(*proto.RetainedFromIn(r))
 	if fresh := c.FreshEntries(r); len(proto.RunsOf(fresh)) > 0 {
 		if err := c.appendFresh(r.From, fresh); err != nil {
 			c.replyError(respond, err)
@@ -175,6 +176,7 @@ func (c *Core) handleAppendEntries(now time.Duration, r *proto.AppendEntries, re
 	}
 	last := r.PrevLogIndex + proto.Index(r.Entries.Len())
 	c.commitTo(min(r.LeaderCommit, last))
+	c.followDeferred(now)
 	c.reply(respond, &proto.AppendResponse{Term: c.currentTerm, Success: true, Match: last, Incarnation: c.settings.Incarnation}, c.promised(last))
 }
 

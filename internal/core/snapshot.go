@@ -26,15 +26,21 @@ func (c *Core) handleInstallSnapshot(now time.Duration, e proto.SnapshotChunk) {
 		c.handleStub(now, e)
 		return
 	}
+	if c.deferred != nil { // the leader cannot continue this log, or the chunk is late
+		if err := c.installReceived(now, *c.deferred, r); err != nil {
+			c.replyError(e.Respond, err)
+			return
+		}
+	}
 	if c.log.Matches(r.LastIndex, r.LastTerm) && IsSameBootstrap(r.Founding, c.configuration.Founding) {
 		c.commitTo(r.LastIndex) // a snapshot covers only committed entries
 	}
-	if r.LastIndex <= c.commitIndex {
+	if r.LastIndex <= c.commitIndex || c.deferred != nil {
 		c.incoming = nil
 		c.replySnapshot(e, r.Size, c.commitIndex)
 		return
 	}
-	if c.MayForgetCluster() {
+	if c.inheritRetention(proto.RetainedIn(r).From) || c.MayForgetCluster() {
 		c.replySnapshot(e, r.Offset, 0) // leaves after the write, and asks for this chunk again
 		return
 	}
@@ -125,7 +131,7 @@ func (c *Core) handleChunkStored(now time.Duration, e ChunkStored) {
 		c.replySnapshot(e.Chunk, e.Next, min(c.commitIndex, c.log.Durable()))
 	default:
 		c.incoming = nil
-		if err := c.Install(now, *e.Complete); err != nil {
+		if err := c.installReceived(now, *e.Complete, e.Chunk.Request); err != nil {
 			c.replyError(e.Chunk.Respond, err)
 			return
 		}
@@ -140,6 +146,15 @@ func (c *Core) handleChunkStored(now time.Duration, e ChunkStored) {
 // Until the replacement is durable this node takes part in no election: its log is neither the old
 // one nor the new one.
 func (c *Core) Install(now time.Duration, s proto.SnapshotMetadata) error {
+	return c.install(now, s, s.EntryID)
+}
+
+// install is Install for a log that is to begin after base. Unless that is the snapshot's last entry, the snapshot is deferred.
+func (c *Core) install(now time.Duration, s proto.SnapshotMetadata, base proto.EntryID) error {
+	if c.deferred != nil && s.Index < c.deferred.Index {
+		return nil
+	}
+	c.deferred = nil
 	c.NoteSessionsIn(len(s.Sessions) > 0)
 	if err := c.checkSnapshot(s.EntryID); err != nil {
 		return err
@@ -166,17 +181,28 @@ func (c *Core) Install(now time.Duration, s proto.SnapshotMetadata) error {
 		return c.Fail(fmt.Errorf("raft: node %s leads term %d without entry %d, which a snapshot covers: a member lost data",
 			c.settings.ID, c.currentTerm, s.Index))
 	}
-	c.Info("install snapshot", c.leader, "it covers entry %d, and the log ends at %d", s.Index, c.log.Last())
 	c.becomeFollower(now, c.currentTerm, c.leader)
+	switch {
+	case base == s.EntryID || !IsSameBootstrap(configuration.Founding, c.configuration.Founding):
+		base = s.EntryID
+		c.Info("install snapshot", c.leader, "it covers entry %d, and the log ends at %d", s.Index, c.log.Last())
+	case base.Index <= c.commitIndex || c.log.Matches(base.Index, base.Term):
+		c.deferred = &s
+		c.commitTo(base.Index)
+		return nil
+	default:
+		c.deferred = &s
+		c.Info("defer snapshot", c.leader, "it covers entry %d, and entries are retained: the log first gets those after %d", s.Index, base.Index)
+	}
 	if s.Term > c.currentTerm { // only at a start, if the term was not on disk yet
 		c.currentTerm, c.votedFor, c.votedIncarnation = s.Term, "", 0
 	}
-	c.log.Compact(s.EntryID)
+	c.log.Compact(base)
 	c.learned.KeepsSessions = c.learned.KeepsSessions && len(s.Sessions) > 0 // a restore ends them
 	c.removals = Removals{since: configuration.Index}
 	c.endDismissal(configuration)
 	c.putInForce(configuration)
-	c.commitIndex, c.earlier = s.Index, nil
+	c.commitIndex, c.earlier = base.Index, nil
 	c.installing = c.NoteChange()
 	return nil
 }

@@ -208,6 +208,9 @@ func (t *Transfer) LeastSize() uint64 { return max(t.size, t.readTo) }
 // Index returns the last entry that the snapshot covers.
 func (t *Transfer) Index() proto.Index { return t.id.Index }
 
+// HasArrived reports whether it has ended because the follower needs no more of it. That may have deferred it.
+func (t *Transfer) HasArrived() bool { return t.hasArrived }
+
 // IsStreamed reports whether it comes from a view.
 func (t *Transfer) IsStreamed() bool { return t.isStreamed }
 

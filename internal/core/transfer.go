@@ -29,11 +29,12 @@ type Transfer struct {
 
 	// Only on the leader.
 	chunkWindow
-	pace      rateLimit
-	grown     uint64 // the size of all entries that the log had been given when it began
-	view      uint64 // see [ViewCaptured]; 0 for a file
-	isReading bool
-	readAt    time.Duration // when the last read began
+	pace       rateLimit
+	grown      uint64 // the size of all entries that the log had been given when it began
+	view       uint64 // see [ViewCaptured]; 0 for a file
+	isReading  bool
+	hasArrived bool
+	readAt     time.Duration // when the last read began
 }
 
 func newTransfer(now time.Duration, peer proto.NodeID, term proto.Term, id proto.EntryID) *Transfer {
@@ -279,6 +280,7 @@ func (c *Core) handleSnapshotResponse(now time.Duration, asked *proto.InstallSna
 	switch {
 	case p.match >= t.id.Index || !c.NeedsSnapshot(p):
 		c.Info("snapshot arrived", p.id, "it has the log up to entry %d, after %v", p.match, (now - t.since).Round(time.Millisecond))
+		t.hasArrived = true
 		c.endTransfer(p)
 	case k == nil: // a later answer has overtaken this one
 	case t.size > 0 && response.Next >= t.size: // the offset belongs to another snapshot

@@ -25,9 +25,7 @@ func (d *Driver) schedule() {
 	}
 	task, needsRepeats := d.state.Next(d.stateFacts(), d.settings.MaxApplyBytes)
 	if needsRepeats {
-		if record := d.feed.SaveRepeats(t); record != nil {
-			d.core.RecordRetention(*record)
-		}
+		d.recordRetention(d.feed.SaveRepeats(t))
 	}
 	if task.Capture != nil && task.Capture.Kind != proto.ToBackup {
 		proto.ForReadersIn(&task.Capture.Metadata).RetainedFrom = d.feed.RetainedFrom(t)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/feed"
 	"github.com/raft/raft/internal/driver/part"
 	proto "github.com/raft/raft/internal/proto"
 )
@@ -60,16 +61,29 @@ func (d *Driver) trimCovered() {
 }
 
 func (d *Driver) advanceRetention() {
-	for t := &d.turn; ; {
-		record, hadOne := d.feed.NextRetention(t, d.state.IsLacking(t)), t.RetainedFrom() > 0
-		if record == nil {
-			return
+	t := &d.turn
+	for {
+		hadOne := t.RetainedFrom() > 0
+		if !d.recordRetention(d.feed.NextRetention(t, d.state.IsLacking(t))) {
+			break
 		}
-		d.core.RecordRetention(*record)
 		if hadOne {
 			d.trimCovered()
 		}
 	}
+	if t.Deferred() != nil && feed.EndsDeferral(t, d.room.Pressure(t, d.state.Stored(t))) {
+		was := feed.BeforeSnapshot(t)
+		d.step(core.DeferralEnded{})
+		d.recordRetention(d.feed.NoteSnapshot(t, was, proto.Retained{}, nil))
+	}
+}
+
+// recordRetention changes the hard state, and reports whether there is a record.
+func (d *Driver) recordRetention(record *proto.Retention) bool {
+	if record != nil {
+		d.core.RecordRetention(*record)
+	}
+	return record != nil
 }
 
 func (d *Driver) advanceRescue() {

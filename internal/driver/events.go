@@ -61,11 +61,9 @@ func (d *Driver) handle(event core.Event) {
 			d.state.NoteReceived(e.Next)
 			d.room.NoteReceived(e.Next)
 		}
-		last := t.Log().Last()
+		was := feed.BeforeSnapshot(t)
 		d.step(e)
-		if record := d.feed.NoteInstalled(t, e.Complete, last); record != nil {
-			d.core.RecordRetention(*record)
-		}
+		d.recordRetention(d.feed.NoteSnapshot(t, was, *proto.RetainedIn(e.Chunk.Request), e.Complete))
 	case core.ChunkRead:
 		d.state.NoteChunk(t, e)
 		d.step(e)

@@ -23,7 +23,7 @@ import (
 
 func (d *Driver) lagFacts() readiness.Facts {
 	t := &d.turn
-	return readiness.Facts{Turn: t, IsRestoring: t.Incoming() != nil || t.IsInstalling() || d.state.IsRestoring() || d.state.IsPartial() || d.restore.IsChecking()}
+	return readiness.Facts{Turn: t, IsRestoring: t.Incoming() != nil || t.IsInstalling() || t.Deferred() != nil || d.state.IsRestoring() || d.state.IsPartial() || d.restore.IsChecking()}
 }
 
 // penalty returns what counts against this node as a leader.

@@ -72,7 +72,7 @@ func followTransfer(t *part.Turn, p *part.Follower) {
 	case a.Present == p.Transfer():
 	case a.Present == nil:
 		a.Present, a.Since = p.Transfer(), t.Now
-	case p.Match() >= a.Present.Index():
+	case p.Match() >= a.Present.Index() || a.Present.HasArrived():
 		*a, p.Machine = part.Attempts{}, part.Machine{IsKnown: true, IsLacking: true, Round: t.Round()}
 	default:
 		pause := t.ElectionTimeout()

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/feed"
 	"github.com/raft/raft/internal/driver/part"
 	"github.com/raft/raft/internal/driver/standing"
 	proto "github.com/raft/raft/internal/proto"
@@ -22,6 +23,11 @@ func (d *Driver) receiveRequest(e *core.RequestReceived) {
 		d.receiveVoteRequest(r, e)
 	case *proto.ForwardRequest:
 		d.receiveCall(r, e)
+	case *proto.InstallSnapshot:
+		was := feed.BeforeSnapshot(&d.turn)
+		if _, isAccepted := d.deliver(e); isAccepted {
+			d.recordRetention(d.feed.NoteSnapshot(&d.turn, was, *proto.RetainedIn(r), nil))
+		}
 	case *proto.TimeoutNow:
 		isOfLeader := follows(&d.turn, r.From, r.Term)
 		if _, isAccepted := d.deliver(e); isAccepted && isOfLeader {
@@ -115,6 +121,9 @@ func (d *Driver) receiveEntries(r *proto.AppendEntries, e *core.RequestReceived)
 		return
 	}
 	d.room.Pay(cost)
+	if t.Applied < t.Log().Compacted().Index {
+		d.state.NoteSkipped(t, taken, d.room.Pressure(t, d.state.Stored(t)))
+	}
 	ack.DiskFull = lacksSpace
 	if !d.lag.IsConfirmed() && t.Log().Matches(r.LeaderCommit, r.Term) {
 		d.lag.Confirm(r.LeaderCommit)

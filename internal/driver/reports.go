@@ -18,6 +18,9 @@ func (d *Driver) writeReports() {
 	t := &d.turn
 	interval, timeout := uint64(t.HeartbeatInterval()), uint64(t.ElectionTimeout())
 	for i := range t.Requests {
+		if t.RetainedFrom() > 0 {
+			d.feed.Offer(t, &t.Requests[i])
+		}
 		if beat, ok := t.Requests[i].Message.(*proto.Heartbeat); ok {
 			beat.Interval, beat.Timeout = interval, timeout
 			beat.CommonKind, beat.CommonVersion, _ = d.members.Support(beat.Configuration)

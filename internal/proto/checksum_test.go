@@ -118,7 +118,7 @@ func TestChecksumsWithFieldsOfALaterRelease(t *testing.T) {
 		Entries: Entries{[]EntryRun{randomRun(rand.New(rand.NewPCG(3, 4)), 1, 8, 3, 20_000)}}}
 	message, err := sent.AppendBinary(nil)
 	require.NoError(t, err)
-	require.Equal(t, byte(0x9d), message[0], "an array of thirteen")
+	require.Equal(t, byte(0x9e), message[0], "an array of fourteen")
 	message[0]++
 	message = wire.AppendString(message, "more in the message")
 

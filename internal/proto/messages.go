@@ -350,6 +350,8 @@ type AppendEntries struct {
 	Entries       Entries // consecutive, starting at PrevLogIndex+1; may be empty
 	LeaderCommit  Index
 	LeaderAddress string
+
+	retainedFrom Index
 }
 
 func (m *AppendEntries) fields(c *codec) {
@@ -361,6 +363,8 @@ func (m *AppendEntries) fields(c *codec) {
 	number(c, &m.LeaderCommit)
 	c.address(&m.LeaderAddress)
 	c.headerTail(&m.Header)
+	c.optionalFields()
+	number(c, &m.retainedFrom)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
@@ -432,6 +436,8 @@ type InstallSnapshot struct {
 	Size      uint64 // bytes in all; 0 until the last bytes of a stream are read
 	Offset    uint64 // of Data
 	Data      []byte
+
+	retained Retained
 }
 
 func (m *InstallSnapshot) fields(c *codec) {
@@ -444,6 +450,10 @@ func (m *InstallSnapshot) fields(c *codec) {
 	number(c, &m.Offset)
 	c.bytes(&m.Data)
 	c.headerTail(&m.Header)
+	c.optionalFields()
+	m.retained.Base.fields(c)
+	m.retained.Retention.fields(c)
+	m.retained.Idle.fields(c)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].

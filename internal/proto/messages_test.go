@@ -76,8 +76,30 @@ func fillRandomly(random *rand.Rand, m anyMessage) anyMessage {
 	return m
 }
 
+// hiddenFields returns the fields of a message that are not exported, in the order of its encoding. They come last, and are optional.
+func hiddenFields(v reflect.Value) (fields []reflect.Value) {
+	var pointers []any
+	switch m := v.Addr().Interface().(type) {
+	case *AppendEntries:
+		pointers = []any{RetainedFromIn(m)}
+	case *InstallSnapshot:
+		r := RetainedIn(m)
+		pointers = []any{&r.Base.Index, &r.Base.Term, &r.From, &r.Lost, &r.KnownUpTo, &r.Repeats, &r.Idle.After.Index, &r.Idle.After.Term, &r.Idle.Last}
+	}
+	for _, p := range pointers {
+		fields = append(fields, reflect.ValueOf(p).Elem())
+	}
+	return fields
+}
+
 func fillStruct(random *rand.Rand, v reflect.Value) {
-	for _, field := range v.Fields() {
+	fields := hiddenFields(v)
+	for declared, field := range v.Fields() {
+		if declared.IsExported() {
+			fields = append(fields, field)
+		}
+	}
+	for _, field := range fields {
 		switch p := field.Addr().Interface().(type) {
 		case *Header:
 			fillStruct(random, field)
@@ -228,6 +250,9 @@ var optional = []string{"Interval", "Timeout", "CommonKind", "CommonVersion", "W
 func wireFields(v reflect.Value) []reflect.Value {
 	var fields, last, extra []reflect.Value
 	for i := range v.NumField() {
+		if !v.Type().Field(i).IsExported() {
+			continue
+		}
 		if slices.Contains(optional, v.Type().Field(i).Name) {
 			extra = append(extra, v.Field(i))
 		} else if v.Type().Field(i).Anonymous {
@@ -239,7 +264,7 @@ func wireFields(v reflect.Value) []reflect.Value {
 			fields = append(fields, v.Field(i))
 		}
 	}
-	return slices.Concat(fields, last, extra)
+	return slices.Concat(fields, last, extra, hiddenFields(v))
 }
 
 // goldenMessages returns the messages whose bytes are under testdata. They may only gain fields at the end.

@@ -14,6 +14,18 @@ type Retention struct {
 	Idle IdleEntries // at the end of the last snapshot that has replaced the log
 }
 
+// Retained is what a leader keeps for readers, as it tells a follower that gets a snapshot. The zero value is nothing.
+type Retained struct {
+	Base EntryID // the follower can have the entries after this one, which is committed
+	Retention
+}
+
+// RetainedIn returns that part of a chunk, which is not public.
+func RetainedIn(m *InstallSnapshot) *Retained { return &m.retained }
+
+// RetainedFromIn returns the index from which a leader retains its entries, if it tells a new member, or 0. That is not public either.
+func RetainedFromIn(m *AppendEntries) *Index { return &m.retainedFrom }
+
 // IdleEntries are entries without a command, so that no reader misses them. The zero value has none.
 type IdleEntries struct {
 	After EntryID

@@ -240,7 +240,7 @@ func recoverState(ctx context.Context, c *core.Core, snapshots *store.Snapshots,
 			return found, fmt.Errorf("raft: node %s cannot read its checkpoint: %w", id, err)
 		}
 	}
-	if found.SnapshotBytes, err = beginAtSnapshot(ctx, c, snapshots, found, keepsState); err != nil {
+	if found.SnapshotBytes, err = beginAtSnapshot(ctx, c, snapshots, found, keepsState, settings.ReturnsAs != 0); err != nil {
 		return found, err
 	}
 	if v := c.View(); found.IsPartial && v.Snapshot == 0 && v.Last > 0 { // with an empty log, a leader may still send one
@@ -290,16 +290,18 @@ func aheadOfLog(id proto.NodeID, snapshots *store.Snapshots, applied, last proto
 // beginAtSnapshot passes the newest undamaged snapshot to the core, and returns its size. Without a
 // snapshot the node cannot start if entries are compacted that the state machine has not made
 // durable.
-func beginAtSnapshot(ctx context.Context, c *core.Core, snapshots *store.Snapshots, found state.Recovered, keepsState bool) (uint64, error) {
+func beginAtSnapshot(ctx context.Context, c *core.Core, snapshots *store.Snapshots, found state.Recovered, keepsState, isRepaired bool) (uint64, error) {
 	v := c.View()
 	id, first, applied := v.Header.From, v.First, found.Applied
 	newest, size, err := snapshots.Newest(ctx, first-1)
 	var damage *proto.CorruptError
-	switch covered := applied >= first-1; {
+	switch covered := applied >= first-1 && v.Configuration.Index <= v.Last; { // a later one is that of a deferred snapshot
 	case err != nil && !(covered && errors.As(err, &damage)):
 		return 0, fmt.Errorf("raft: node %s cannot use its snapshots, and its log starts at entry %d: %w", id, first, err)
-	case newest != nil:
+	case newest != nil && found.LastCommand > v.Last && !isRepaired: // it has been restored
 		return size, c.Install(0, *newest)
+	case newest != nil:
+		return size, c.InstallAtStart(*newest)
 	case covered:
 		return size, nil
 	case found.CheckpointDamage != nil:

@@ -19,6 +19,7 @@ type hold struct {
 	bytes   uint64        // that these may have
 	pinned  uint64        // the part of those that is owed to the size of the state
 	movedAt time.Duration // when it last got further, or had all entries
+	retains bool          // its snapshot covers retained entries, so it needs those before too
 
 	of      *core.Transfer
 	earlier uint64 // bytes that were applied before that began
@@ -60,14 +61,14 @@ func (h *hold) advance(t *part.Turn, p *part.Follower, log Log) bool {
 		}
 		return false
 	}
-	if p.Match() > h.after || p.Match() == last || p.IsPaced() {
+	if p.Match() > h.after || p.Match() == last || p.IsPaced() || h.retains && p.AdvancedAt > h.movedAt {
 		h.after, h.movedAt = max(h.after, p.Match()), t.Now
 	}
 	if sent != nil && sent.Index() < compacted {
 		t.Warn("cannot hold log", p.ID(), "the entries after its snapshot are gone, because the disk is full or commands come faster than "+
 			"it receives: it needs another snapshot")
 	}
-	hasFailed := p.Match() < h.after || t.LacksCompacted(p) || t.Now >= h.movedAt+t.StallTime()
+	hasFailed := p.Match() < h.after && !h.retains || t.LacksCompacted(p) || t.Now >= h.movedAt+t.StallTime()
 	keepsUp := h.keepsUp(t) && p.Next() > last // a compaction could take what is not sent yet
 	switch {
 	case hasFailed, p.Match() >= h.target && keepsUp && !p.Machine.IsLacking:
@@ -85,6 +86,7 @@ func (h *hold) followTransfer(t *part.Turn, p *part.Follower, log Log) {
 	sent := p.Transfer()
 	if h.of != sent {
 		*h = hold{of: sent, earlier: log.Total - log.At(sent.Index()).Bytes, applied: log.Total}
+		h.retains = t.RetainedFrom() > 0 && t.RetainedFrom() <= sent.Index() && t.LacksCompacted(p)
 	}
 	if read := sent.ReadTime(t.Now); read > sent.Waited(t.Now) && read < t.StallTime()+4*p.Attempts.Took {
 		h.excused += log.Total - h.applied
@@ -115,6 +117,9 @@ func (c *Followers) AddClaims(claims []part.Claim, t *part.Turn, isShort bool) [
 			claims = append(claims, part.Claim{After: p.Match(), Kind: part.Necessity, Bytes: h.bytes})
 		}
 		has := p.Match()
+		if h := &c.each.Of(p).hold; h.retains && has < h.after && t.RetainedFrom() > 0 { // its readers may move on meanwhile
+			claims = append(claims, part.Claim{After: has, Kind: part.Promise})
+		}
 		if sent := p.Transfer(); sent != nil {
 			has = max(has, sent.Index())
 		} else if t.LacksCompacted(p) {

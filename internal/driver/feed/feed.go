@@ -19,6 +19,7 @@ type Feed struct {
 	job       *Examination // under way; nil: none
 	retention retention
 	idle      proto.IdleEntries
+	offer     offer // the last one, until the snapshot has arrived
 	jobs      Jobs
 }
 

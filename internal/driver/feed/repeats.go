@@ -71,6 +71,14 @@ func (r *Repeats) Resolve(f Finding) {
 	r.endDoubt(f.Last)
 }
 
+// Adopt takes what another member knows of the entries up to an index. That must reach back as far as this log.
+func (r *Repeats) Adopt(other *Repeats, upTo proto.Index) {
+	upTo = min(upTo, other.known)
+	r.spans = slices.Concat(other.Within(Span{1, upTo}), r.Within(Span{upTo + 1, r.known}))
+	r.known, r.lost = max(r.known, upTo), max(r.lost, other.lost)
+	r.endDoubt(upTo)
+}
+
 func (r *Repeats) endDoubt(upTo proto.Index) {
 	if r.doubt.First = max(r.doubt.First, upTo+1); r.doubt.First > r.doubt.Last {
 		r.doubt = Span{}

@@ -1,10 +1,8 @@
 package feed
 
 import (
-	"cmp"
 	"slices"
 
-	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver/part"
 	proto "github.com/raft/raft/internal/proto"
 )
@@ -96,7 +94,7 @@ func (f *Feed) retain(t *part.Turn, e RetainRequested) (record *proto.Retention)
 	if e.From != t.RetainedFrom() {
 		record = f.record(t, e.From)
 	}
-	f.retention.saving = append(f.retention.saving, savingRetention{f.retention.recordedBy, e.Done})
+	f.retention.saving = append(f.retention.saving, savingRetention{max(f.retention.recordedBy, t.LastChange()), e.Done}) // it may just have been inherited
 	return record
 }
 
@@ -104,24 +102,10 @@ func (f *Feed) record(t *part.Turn, from proto.Index) *proto.Retention {
 	f.retention.recordedAt, f.retention.recordedBy = t.Finished(), t.LastChange()+1
 	var record proto.Retention
 	if from > 0 || f.retention.hasSessions {
-		record = f.repeats.Record(from, t.Log().Durable())
+		record = f.repeats.Record(from, max(t.Log().Durable(), t.Snapshot().Index))
 	}
 	record.Idle = f.idle
 	return &record
-}
-
-// NoteInstalled returns the record, as NextRetention does, of a node whose log, which ended at an entry, a snapshot has replaced. A new
-// member lacks what the sender retains, so that is its lost retention. It takes over no other, because nobody may ever end it.
-func (f *Feed) NoteInstalled(t *part.Turn, m *proto.SnapshotMetadata, last proto.Index) *proto.Retention {
-	if m == nil || !t.IsInstalling() || t.Log().Compacted() != m.EntryID {
-		return nil
-	}
-	told, from := proto.ForReadersIn(m), t.RetainedFrom()
-	f.idle = proto.IdleEntries{After: cmp.Or(told.IdleAfter, m.EntryID), Last: m.Index}
-	if from == 0 && last <= core.BootstrapIndex && told.RetainedFrom <= f.lastMissed(t) {
-		from = told.RetainedFrom
-	}
-	return f.record(t, from)
 }
 
 func (r *retention) endSaved(t *part.Turn, upTo uint64, err error) {

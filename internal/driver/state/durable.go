@@ -107,7 +107,8 @@ func (o *Owner) NoteDurable(e Synced) bool {
 // latter the newest stays if this node has taken it or a caller has asked for it, until a leader sends another.
 func (o *Owner) Useless(t *part.Turn) (files *UselessFiles, includesNewest bool) {
 	d := &o.durable
-	if !t.Settings().DurableMachine || t.IsInstalling() || o.NeedsRestore(t) || o.IsPartial() || o.HasView() || d.isRemoving {
+	lacksCovered := t.IsInstalling() || t.Deferred() != nil || t.Snapshot().Index > t.Log().Durable()
+	if !t.Settings().DurableMachine || lacksCovered || o.NeedsRestore(t) || o.IsPartial() || o.HasView() || d.isRemoving {
 		return nil, false
 	}
 	compacted, newest := t.Log().Compacted().Index, t.Snapshot().Index

@@ -46,6 +46,12 @@ func (o *Owner) NeedsRestore(t *part.Turn) bool {
 	return !t.IsWitness() && (t.Applied < t.Log().Compacted().Index || (r.isFresh || r.isPartial) && t.Applied < t.Snapshot().Index)
 }
 
+// awaitsLog reports whether the restore waits for the entries that the snapshot covers. A start that found the state ahead of the log would
+// replace that. A write that lacks space may wait for the restore in turn.
+func awaitsLog(f Facts) bool {
+	return f.Deferred() != nil || f.Snapshot().Index > max(f.Log().Compacted().Index, f.Log().Durable()) && !f.Pressure.IsScarce
+}
+
 // RestoreFirst makes a DurableStateMachine begin with the newest snapshot, like any other.
 func (o *Owner) RestoreFirst() { o.restore.isFresh = true }
 
@@ -84,7 +90,7 @@ func (o *Owner) IsHidden(t *part.Turn) bool { return o.holdsOld(t) || o.IsLackin
 // RestoresByItself reports whether the state machine is to restore a snapshot, and needs nothing of the leader for that. One that waits
 // for a proof needs further entries, or a later snapshot.
 func (o *Owner) RestoresByItself(t *part.Turn) bool {
-	return o.IsLacking(t) && t.Snapshot().Index > 0 && (o.applying || !o.needsProof(t))
+	return o.IsLacking(t) && t.Snapshot().Index > 0 && t.Deferred() == nil && (o.applying || !o.needsProof(t))
 }
 
 // AsksForSnapshot reports whether the state is partial, and only a leader's snapshot can replace it. The log stays empty until then.

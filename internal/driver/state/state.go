@@ -168,6 +168,8 @@ func (o *Owner) Explain(t *part.Turn, s *proto.Status) {
 	s.SnapshotIndex, s.SnapshotBytes = max(t.Snapshot().Index, o.durable.lastRemoved), o.size
 	if index := o.restore.index; index > 0 {
 		s.Addf(proto.CauseRestoring, "the state machine is restoring the snapshot of entry %d", index)
+	} else if deferred := t.Deferred(); deferred != nil {
+		s.Addf(proto.CauseRestoring, "the snapshot of entry %d waits for the retained entries that it covers, and the log ends at %d", deferred.Index, t.Log().Last())
 	} else if o.AsksForSnapshot(t) {
 		s.Addf(proto.CauseRestoring, "the state machine holds part of a snapshot, and waits for a complete one from its leader: "+
 			"a leader of version 0.4.0 sends that only once it has compacted its log")

@@ -45,6 +45,7 @@ func (o *Owner) TakesTask(t *part.Turn, reachable proto.Index) bool {
 func (o *Owner) Next(f *Facts, maxBytes int) (task Task, needsRepeats bool) {
 	switch {
 	case f.IsInstalling() && f.HasRestoredSnapshot(): // the index in that state does not fit the old log
+	case o.NeedsRestore(f.Turn) && awaitsLog(f):
 	case o.NeedsRestore(f.Turn):
 		task = o.beginRestore(f.Turn)
 	case o.restore.isPartial:
@@ -92,14 +93,27 @@ func (o *Owner) BeginTask(now time.Duration) { o.applying, o.applyingSince = tru
 // EndTask records that it has ended one.
 func (o *Owner) EndTask() { o.applying = false }
 
-// NoteApplied counts applied entries. It samples their sizes more often on a volume that can spare few.
+// NoteApplied counts applied entries.
 func (o *Owner) NoteApplied(e *EntriesApplied, p part.Pressure) {
-	s := &o.sizes
 	o.applying, o.restore.isFresh = !e.Done, false
-	s.Total += uint64(e.Bytes)
+	o.count(e.Index, e.Bytes, p)
+}
+
+// NoteSkipped counts those among appended entries that the snapshot to restore covers. Their sizes say how many must go once space is scarce.
+func (o *Owner) NoteSkipped(t *part.Turn, appended proto.Entries, p part.Pressure) {
+	if skipped := proto.EntriesUpTo(appended, t.Snapshot().Index); skipped.Len() > 0 {
+		o.count(proto.LastIndex(skipped), skipped.Size(), p)
+		o.last.Bytes += uint64(skipped.Size())
+	}
+}
+
+// count adds the size of the entries up to an index. It takes samples more often on a volume that can spare few.
+func (o *Owner) count(upTo proto.Index, bytes int, p part.Pressure) {
+	s := &o.sizes
+	s.Total += uint64(bytes)
 	step := min(uint64(o.settings.SnapshotBytes), max(p.Spare, uint64(p.Margin))) / 32
 	if n := len(s.Marks); o.settings.SnapshotEntries > 0 && (n == 0 || s.Total-s.Marks[n-1].Bytes >= step) {
-		s.Marks = append(s.Marks, part.Mark{Index: e.Index, Bytes: s.Total})
+		s.Marks = append(s.Marks, part.Mark{Index: upTo, Bytes: s.Total})
 	}
 }
 

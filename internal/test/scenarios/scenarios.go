@@ -176,7 +176,7 @@ var Rules = map[string]string{
 	// The feed.
 	"Y1": "A reader gets the same commands as the state machine, also after a restart.",
 	"Y2": "A reader that would miss commands gets an error, and no write waits for a reader.",
-	"Y3": "Retained entries outlast snapshots and restarts, but are dropped before a full disk refuses commands.",
+	"Y3": "Retained entries outlast snapshots, restarts and moves, but are dropped before a full disk refuses commands.",
 
 	// Versions.
 	"V1": "Unknown fields, kinds and numbers of a later version are skipped or refused cleanly, and golden files pin the encoding.",

@@ -19,6 +19,7 @@ func TestHosted(t *testing.T) {
 	fixture.RunHosted(t,
 		TestMoveLeavesNoCopyAndIsRestoredOnce,
 		TestRetainedEntriesOutlastSnapshotsAndRestarts,
+		TestRetainedEntriesMoveWithTheReplica,
 		TestDurableStateMachineGoesOnWhereItWas,
 		TestExecuteWaitsForDiskSpace,
 	)

@@ -114,24 +114,6 @@ func TestReaderThatMissesNothingGoesOnAtANewMember(t *testing.T) {
 	})
 }
 
-// Scenario Y3.
-func TestNewMemberSaysThatItLacksWhatItsLeaderRetains(t *testing.T) {
-	withBothMachines(t, 3, func(c *raft.Config) { c.TrailingEntries = 1 }, func(t *testing.T, c *fixture.Cluster) {
-		c.ProposeMany("a", 0, 5)
-		from := c.Propose("a", "unread").Index
-		require.NoError(t, c.Node("a").RetainLog(t.Context(), from))
-		addBehindSnapshot(c, "d")
-		c.Restart("d")
-		c.AwaitEqual()
-		s := c.Status("d")
-		require.Equal(t, from, s.RetainedFrom)
-		require.True(t, s.RetentionLost)
-
-		require.NoError(t, c.Node("d").RetainLog(t.Context(), from+1))
-		require.False(t, c.Status("d").RetentionLost)
-	})
-}
-
 // Scenario CS1.
 func TestRepliesOutliveACleanStop(t *testing.T) {
 	inFeedCluster(t, 3, fixture.DurableMachines(nil), func(t *testing.T, c *fixture.Cluster) {

@@ -1,0 +1,276 @@
+package snapshots_test
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/test/fixture"
+)
+
+// inSmallPieces has members keep no entry without a reason, and send few at once.
+func inSmallPieces(c *raft.Config) { c.TrailingEntries, c.MaxBatchBytes = 1, 64 }
+
+// unread is the number of commands that retainForSlowReader leaves.
+const unread = 20
+
+// retainForSlowReader has the running members compact their logs up to an index, and take a snapshot of the entries that they retain from
+// there on. Among these are repeats, and changes of the members.
+func retainForSlowReader(c *fixture.Cluster) (from raft.Index) {
+	c.ProposeMany("a", 0, 5)
+	from = c.Propose("a", "read").Index + 1
+	for _, id := range c.Running() {
+		require.NoError(c.T, c.Node(id).RetainLog(c.T.Context(), from))
+	}
+	c.Prefer("a", 1)
+	proposeTwice(c, unread)
+	c.Prefer("a", 2)
+	for _, id := range c.Running() {
+		c.TakeSnapshot(id)
+		require.Greater(c.T, c.Status(id).FirstIndex, raft.Index(2))
+	}
+	return from
+}
+
+// requireRetained requires that a member yields those commands, and goes on doing so.
+func requireRetained(c *fixture.Cluster, id raft.NodeID, from raft.Index) {
+	c.T.Helper()
+	c.AwaitEqual()
+	requireFeed(c, id, from, unread)
+	c.Propose(c.Leader(), "later")
+	c.TakeSnapshot(id)
+	c.Kill(id)
+	c.Start(id)
+	c.AwaitEqual()
+	requireFeed(c, id, from, unread+1)
+	require.Equal(c.T, from, c.Status(id).RetainedFrom)
+	require.False(c.T, c.Status(id).RetentionLost)
+}
+
+// addHalfway adds d, which gets its snapshot, and then a few of the retained entries. Until the next Intercept it gets no more.
+func addHalfway(c *fixture.Cluster, from raft.Index) {
+	c.Network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
+		m, isAppend := message.(*raft.AppendEntries)
+		return raft.Verdict{Drop: isAppend && to == "d" && m.PrevLogIndex > from+5 && m.Entries.Len() > 0}
+	})
+	c.Join("d")
+	c.AddLater(c.T.Context(), "a", "d")
+	c.Eventually(convergeTime, "some retained entries", func() bool { return c.Status("d").LastIndex > from+5 })
+	time.Sleep(heartbeat)
+	s := c.Status("d")
+	require.Less(c.T, s.LastIndex, s.SnapshotIndex)
+	require.EqualValues(c.T, 2, s.Members[0].Priority, "the configuration of the snapshot stays in force")
+	require.Equal(c.T, "abc", fixture.Voters(c.Status("a")))
+}
+
+// Scenario Y3.
+func TestRetainedEntriesMoveWithTheReplica(t *testing.T) {
+	withBothMachines(t, 1, inSmallPieces, func(t *testing.T, c *fixture.Cluster) {
+		from := retainForSlowReader(c)
+		c.AddVoters("b")
+		c.MakeLeader("b")
+		c.Join("c")
+		require.NoError(t, c.Node("b").AddVoter(fixture.TimeoutContext(t), fixture.Member("c")))
+		requireRetained(c, "c", from)
+	})
+}
+
+// Scenario Y3.
+func TestNewMemberThatNeedsNoSnapshotRetainsWhatItsLeaderDoes(t *testing.T) {
+	withBothMachines(t, 3, inSmallPieces, func(t *testing.T, c *fixture.Cluster) {
+		require.NoError(t, c.Node("a").RetainLog(t.Context(), 1))
+		proposeTwice(c, unread)
+		c.AddVoters("d")
+		requireRetained(c, "d", 1)
+		require.Zero(t, c.Status("b").RetainedFrom)
+	})
+}
+
+// Scenario Y3.
+func TestMemberThatFellBehindGetsWhatItRetains(t *testing.T) {
+	withBothMachines(t, 3, inSmallPieces, func(t *testing.T, c *fixture.Cluster) {
+		c.Stop("c")
+		time.Sleep(2 * electionTimeout)
+		from := retainForSlowReader(c)
+		c.Network.Isolate("c")
+		c.Start("c")
+		require.NoError(t, c.Node("c").RetainLog(t.Context(), from))
+		require.Less(t, c.Status("c").LastIndex, c.Status("a").FirstIndex-1)
+		c.Network.Heal()
+		requireRetained(c, "c", from)
+	})
+}
+
+// Scenario Y3.
+func TestRetainedEntriesArriveDespiteAnInterruption(t *testing.T) {
+	for name, interrupt := range map[string]func(*fixture.Cluster){
+		"restart":    func(c *fixture.Cluster) { c.Restart("d") },
+		"crash":      func(c *fixture.Cluster) { c.Kill("d"); c.Start("d") },
+		"new leader": func(c *fixture.Cluster) { c.Kill("a"); c.LeaderOf("b", "c") },
+		"reader that moves on at the leader": func(c *fixture.Cluster) {
+			c.Network.Isolate("d") // so it gets nothing as a precaution
+			time.Sleep(2 * electionTimeout)
+			require.NoError(c.T, c.Node("a").RetainLog(c.T.Context(), c.Status("a").LastIndex))
+			c.Network.Heal()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withBothMachines(t, 3, inSmallPieces, func(t *testing.T, c *fixture.Cluster) {
+				from := retainForSlowReader(c)
+				addHalfway(c, from)
+				interrupt(c)
+				c.Network.Intercept(nil)
+				requireRetained(c, "d", from)
+			})
+		})
+	}
+}
+
+// Scenario Y3.
+func TestRetainedEntriesArriveAfterACrashThatLeftOnlyTheSnapshot(t *testing.T) {
+	fixture.PlainOnly(t, "the snapshots of a host stall together with its log")
+	withBothMachines(t, 3, inSmallPieces, func(t *testing.T, c *fixture.Cluster) {
+		from := retainForSlowReader(c)
+		c.Join("d")
+		var chunks atomic.Int32
+		disk := c.Disk("d")
+		c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+			if _, isChunk := message.(*raft.InstallSnapshot); isChunk && chunks.Add(1) == 2 { // the first has brought the retention
+				disk.Stall()
+			}
+			return raft.Verdict{}
+		})
+		c.AddLater(t.Context(), "a", "d")
+		c.Eventually(convergeTime, "the snapshot", func() bool { return c.Status("d").SnapshotIndex > 0 })
+		c.Kill("d")
+		c.Start("d")
+		requireRetained(c, "d", from)
+	})
+}
+
+// Scenario Y3.
+func TestNewMemberCatchesUpWithoutEntriesThatAreGivenUp(t *testing.T) {
+	for name, giveUp := range map[string]func(*fixture.Cluster){
+		"by itself": func(c *fixture.Cluster) { require.NoError(c.T, c.Node("d").RetainLog(c.T.Context(), 0)) },
+		"by the others": func(c *fixture.Cluster) {
+			for _, id := range c.Others("d") {
+				require.NoError(c.T, c.Node(id).RetainLog(c.T.Context(), 0))
+			}
+			c.Kill("a") // it holds them for d
+			c.Network.Intercept(nil)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withBothMachines(t, 3, inSmallPieces, func(t *testing.T, c *fixture.Cluster) {
+				from := retainForSlowReader(c)
+				addHalfway(c, from)
+				giveUp(c)
+				c.Eventually(convergeTime, "the state", func() bool { return len(c.Applied("d")) == len(c.Applied("b")) })
+				_, err := readFeed(c, "d", from)
+				require.ErrorIs(t, err, raft.ErrCompacted)
+				s := c.Status("d")
+				require.Equal(t, s.RetainedFrom > 0, s.RetentionLost)
+			})
+		})
+	}
+}
+
+// shortLog has lost the entries after an index, which are of the same term.
+type shortLog struct {
+	raft.Storage
+	last raft.Index
+}
+
+func (l shortLog) Load() (raft.StorageState, error) {
+	state, err := l.Storage.Load()
+	state.Last, state.Commit = l.last, min(state.Commit, l.last)
+	return state, err
+}
+
+// A start cannot tell such a snapshot from one whose entries a leader is about to bring.
+//
+// Scenario Y3.
+func TestRetainingMemberKeepsWhatOnlyItsSnapshotHas(t *testing.T) {
+	fixture.PlainOnly(t, "it changes the storage of a node")
+	for name, members := range map[string]int{"alone": 1, "beside a member that lags": 3} {
+		t.Run(name, func(t *testing.T) {
+			inFeedCluster(t, members, fixture.Options{}, func(t *testing.T, c *fixture.Cluster) {
+				require.NoError(t, c.Node("a").RetainLog(t.Context(), 1))
+				last := c.Propose("a", "first").Index
+				c.AwaitStored()
+				lagging := c.Others("a")[:members/2]
+				c.Stop(lagging...)
+				c.Propose("a", "second")
+				c.TakeSnapshot("a")
+				c.Kill(c.Running()...)
+
+				c.Start(lagging...)
+				c.Options.Each = func(_ raft.NodeID, config *raft.Config) {
+					config.Storage, config.ElectionTimeout = shortLog{config.Storage, last}, 10*electionTimeout // the other asks first
+				}
+				c.Start("a")
+				time.Sleep(40 * electionTimeout)
+				require.Equal(t, raft.NodeID("a"), c.Leader())
+				c.AwaitApplied("first", "second")
+			})
+		})
+	}
+}
+
+// Scenario Y3.
+func TestNewMemberWithoutSpaceForRetainedEntriesDoesWithout(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startOnVolumesOf(t, 1, 8*volumeBytes, fixture.Options{Configure: fixture.FrequentSnapshots})
+		c.putMany("a", 4, keysFor(10))
+		from := c.Status("a").LastIndex
+		require.NoError(t, c.Node("a").RetainLog(t.Context(), from))
+		c.putMany("a", 4, keysFor(110))
+		c.volumes["b"] = vfs.NewMemory()
+		c.volumes["b"].SetCapacity(volumeBytes)
+		c.AddVoters("b")
+		c.putMany("a", 4, keysFor(10))
+		require.False(t, c.Status("a").RetentionLost)
+		require.True(t, c.Status("b").RetentionLost)
+	})
+}
+
+// likeRelease04 sends chunks as version 0.4.0 does, and as that reads them.
+type likeRelease04 struct{ raft.Transport }
+
+func (t likeRelease04) CallSnapshot(ctx context.Context, peer raft.NodeID, request *raft.InstallSnapshot) (*raft.SnapshotResponse, error) {
+	chunk := *request
+	*proto.RetainedIn(&chunk) = proto.Retained{}
+	return t.Transport.CallSnapshot(ctx, peer, &chunk)
+}
+
+// Scenario Y3.
+func TestNewMemberSaysThatItLacksWhatItsLeaderDoesNotOffer(t *testing.T) {
+	fixture.PlainOnly(t, "it wraps the transport of a node")
+	for name, options := range map[string]fixture.Options{"in memory": {Configure: inSmallPieces}, "durable": fixture.DurableMachines(inSmallPieces)} {
+		options.Transport = func(t raft.Transport) raft.Transport { return likeRelease04{t} }
+		t.Run(name, func(t *testing.T) {
+			inFeedCluster(t, 3, options, func(t *testing.T, c *fixture.Cluster) {
+				c.ProposeMany("a", 0, 5)
+				from := c.Propose("a", "unread").Index
+				require.NoError(t, c.Node("a").RetainLog(t.Context(), from))
+				addBehindSnapshot(c, "d")
+				c.Restart("d")
+				c.AwaitEqual()
+				s := c.Status("d")
+				require.Equal(t, from, s.RetainedFrom)
+				require.True(t, s.RetentionLost)
+
+				require.NoError(t, c.Node("d").RetainLog(t.Context(), from+1))
+				require.False(t, c.Status("d").RetentionLost)
+			})
+		})
+	}
+}
