@@ -21,6 +21,7 @@ var checks = []check{
 	{"a feed has what was executed", "pieces of feeds checked", 30, 50},
 	{"a feed leaves out repeats", "repeats that a feed left out", 15, 14},
 	{"retained entries stay", "retentions recorded", 30, 50},
+	{"a new member retains what its leader does", "retentions inherited", 10, 12},
 	{"readers catch up", "readers that caught up", 30, 50},
 	{"the status is true", "statuses checked", 90, 50},
 	{"a witness forgets only what a data quorum has", "compactions of witnesses checked", 10, 14},

@@ -75,6 +75,10 @@ func (r *reader) act() {
 		r.mayGoBack(n)
 		if r.retains && r.random.IntN(4) == 0 {
 			n.retain(pick(r.random, 0, r.next, r.next, r.next, r.next, n.compacted+1, r.next+5), func(error) {})
+		} else if r.retains && r.random.IntN(16) == 0 { // as the guide says
+			for _, member := range r.nodes {
+				member.retain(r.next, func(error) {})
+			}
 		}
 	}
 	r.read(n)
@@ -200,6 +204,9 @@ func (n *node) checkCommands(from proto.Index, piece replica.Piece) {
 		n.judge.Failf("a feed has what was executed", "%s gives %v for the entries %d to %d, want %v", n.id, got, from, last, want)
 	}
 	n.world.Count("pieces of feeds checked")
+	if from <= n.deferredTo {
+		n.world.Count("pieces of feeds from before a leader's snapshot")
+	}
 	if len(piece.Repeats) > 0 && piece.Repeats[0].First <= last {
 		n.world.Count("repeats that a feed left out")
 		if piece.Repeats[0].First <= n.skippedTo {

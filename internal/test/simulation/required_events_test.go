@@ -69,6 +69,7 @@ var requiredRareEvents = []string{
 	"nodes stopped before a backup was staged", "restores refused amid an update", "wrong states that an operator accepted",
 	"ids that came back as the other kind", "retentions lost to a rescue",
 	"repeats from before a restart that a feed left out", "readers that went on behind a snapshot",
+	"retentions inherited", "defer snapshot", "pieces of feeds from before a leader's snapshot",
 	"first starts after a recovery that failed", "recoveries that did without their snapshots", "recoveries that needed their snapshots back",
 	"tagged names of sessions checked", "changes around a diverged only voter",
 }

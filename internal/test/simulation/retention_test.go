@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/sim"
@@ -23,7 +24,18 @@ type retentionState struct {
 	skippedTo   proto.Index   // the last entry that its state has got without applying it
 	rescuedIn   int           // the last epoch in which it has begun to replace damaged data
 	rescuedUpTo proto.Index   // what was committed then
-	offered     []proto.Index // the snapshots that leaders have sent to it, in whole or in part
+	offered     []proto.Index // the snapshots that leaders have sent to it, in whole or in part, and where their logs began
+	unoffered   proto.Index   // the last entry that one of those leaders lacked, or did not keep for readers
+
+	legacies    map[uint64]*legacy // by incarnation
+	deferredTo  proto.Index        // the last snapshot that has waited for its entries
+	deferredFor proto.NodeID
+}
+
+// legacy is what leaders retained while they sent an incarnation its first entries or its first snapshot.
+type legacy struct {
+	from      []proto.Index // 0: nothing
+	isSettled bool          // the node has a log, or its own request
 }
 
 // promised returns the first entry that the present disk must keep, or 0.
@@ -40,7 +52,7 @@ func (n *node) retain(from proto.Index, done func(error)) {
 		return
 	}
 	epoch, isWitness, disk := n.epoch, n.isWitness, n.driver.Settings().Incarnation
-	n.retainingIn = epoch
+	n.retainingIn, n.legacyOf(disk).isSettled = epoch, true
 	n.world.Log(sim.Line{Kind: "ask to retain", Node: n.number, Peer: -1, Text: fmt.Sprint(n.name, "from entry ", from)})
 	if was := n.promised(); from == 0 || was == 0 {
 		n.retainedFrom = 0
@@ -80,15 +92,101 @@ func (s *simulation) endRetentions() {
 	}
 }
 
-// noteOffer records a chunk that is sent to the node.
-func (n *node) noteOffer(chunk *proto.InstallSnapshot) {
-	if !slices.Contains(n.offered, chunk.LastIndex) {
-		n.offered = append(n.offered, chunk.LastIndex)
+// keptForReaders returns from which entry on a member says that it retains its log, or 0.
+func (n *node) keptForReaders() proto.Index {
+	if n.driver == nil || n.driver.Learned().Retention.From == 0 {
+		return 0
+	}
+	if s := n.driver.Status(n.clock.Now()); !s.RetentionLost {
+		return s.RetainedFrom
+	}
+	return 0
+}
+
+// noteOffer records a chunk that a leader sends to the node. If that retains entries, the node can have its whole log, unless the
+// log would do for it and it is only full.
+func (n *node) noteOffer(leader *node, chunk *proto.InstallSnapshot) {
+	from, base := leader.keptForReaders(), leader.driver.Compacted().Index
+	for _, index := range []proto.Index{chunk.LastIndex, base} {
+		if !slices.Contains(n.offered, index) {
+			n.offered = append(n.offered, index)
+		}
+	}
+	if from == 0 || base < leader.driver.Learned().AcceptedAt || proto.RetainedIn(chunk).From == 0 && n.wasShortOfSpace() {
+		from, base = 0, slices.Max(n.offered)
+	}
+	n.unoffered = max(n.unoffered, base)
+	n.noteLegacy(chunk.Disk, from)
+}
+
+// noteCandidate records a request for the node's vote. A snapshot that the candidate lacks does not wait for its entries any longer.
+func (n *node) noteCandidate(m *proto.VoteRequest) {
+	if n.driver != nil && max(m.LastLogIndex, n.driver.Commit()) < n.deferredTo {
+		n.unoffered = max(n.unoffered, n.deferredTo)
+	}
+}
+
+// noteFirstEntries records entries that a leader sends to the node, if they may be its first.
+func (n *node) noteFirstEntries(leader *node, m *proto.AppendEntries) {
+	switch {
+	case m.PrevLogIndex > core.BootstrapIndex:
+	case leader.driver.Configuration().Origins[n.id].Added == 0:
+		n.noteLegacy(m.Disk, 0)
+	default:
+		n.noteLegacy(m.Disk, leader.keptForReaders())
+	}
+}
+
+func (n *node) legacyOf(incarnation uint64) *legacy {
+	if n.legacies == nil {
+		n.legacies = map[uint64]*legacy{}
+	}
+	if n.legacies[incarnation] == nil {
+		n.legacies[incarnation] = &legacy{isSettled: n.last > core.BootstrapIndex || n.driver == nil || n.driver.Last() > core.BootstrapIndex}
+	}
+	return n.legacies[incarnation]
+}
+
+func (n *node) noteLegacy(incarnation uint64, from proto.Index) {
+	if l := n.legacyOf(incarnation); !slices.Contains(l.from, from) {
+		l.from = append(l.from, from)
+	}
+}
+
+// checkLegacy requires that a new member retains what its leader did. That is a promise like one of RetainLog.
+func (n *node) checkLegacy() {
+	l := n.legacies[n.durable.Incarnation]
+	if l == nil || l.isSettled || n.last <= core.BootstrapIndex || n.isWitness {
+		return
+	}
+	l.isSettled = true
+	switch from := n.driver.Learned().Retention.From; {
+	case slices.Contains(l.from, 0):
+	case !slices.Contains(l.from, from):
+		n.judge.Failf("a new member retains what its leader does", "%s retains from %d on, and its leaders from %v", n.id, from, l.from)
+	default:
+		n.retainedFrom, n.leastAsked, n.retainedBy = from, from, n.durable.Incarnation
+		n.world.Count("retentions inherited")
+	}
+}
+
+// countDeferral counts what happens while a snapshot waits for its entries.
+func (n *node) countDeferral() {
+	c := n.driver
+	switch {
+	case c.Snapshot() <= c.Commit():
+	case c.Snapshot() != n.deferredTo:
+		n.deferredTo, n.deferredFor = c.Snapshot(), c.Leader()
+	case c.Leader() != n.deferredFor:
+		n.deferredFor = c.Leader()
+		n.world.Count("deferred snapshots that outlasted a leader or a process")
 	}
 }
 
 // checkRetention requires a documented reason once retained entries are gone, and that the status shows the loss.
 func (n *node) checkRetention() {
+	n.checkLegacy()
+	n.countDeferral()
 	from, c := n.promised(), n.driver
 	if from == 0 || n.leastAsked > c.Compacted().Index {
 		return
@@ -105,8 +203,10 @@ func (n *node) checkRetention() {
 		n.world.Count("retentions lost to a restore")
 	case isGone(c.Configuration().Gap.End()):
 		n.world.Count("retentions lost to a recovery")
-	case slices.ContainsFunc(n.offered, isGone):
+	case slices.ContainsFunc(n.offered, isGone) && (from <= n.unoffered || n.missesNothing(from, c.Compacted().Index)):
 		n.world.Count("retentions lost to a snapshot")
+	case isGone(n.deferredTo) && c.Leader() == "" && c.MayLead():
+		n.world.Count("retentions lost to an election")
 	case isGone(c.Learned().AcceptedAt): // new members must get that state, and not the log
 		n.world.Count("retentions lost to an accepted state")
 	case n.rescuedIn == n.epoch || from <= n.rescuedUpTo:

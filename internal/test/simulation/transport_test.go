@@ -34,6 +34,7 @@ func mustDecode[M any, P interface {
 func (n *node) send(r core.Request) {
 	switch m := r.Message.(type) {
 	case *proto.VoteRequest:
+		n.find(r.To).noteCandidate(m)
 		sendCall[proto.VoteRequest, proto.VoteResponse](n, r)
 	case *proto.Heartbeat:
 		sendCall[proto.Heartbeat, proto.HeartbeatResponse](n, r)
@@ -43,10 +44,11 @@ func (n *node) send(r core.Request) {
 	case *proto.ForwardRequest:
 		sendCall[proto.ForwardRequest, proto.ForwardResponse](n, r)
 	case *proto.InstallSnapshot:
-		n.find(r.To).noteOffer(m)
+		n.find(r.To).noteOffer(n, m)
 		sendCall[proto.InstallSnapshot, proto.SnapshotResponse](n, r)
 	case *proto.AppendEntries:
 		n.find(r.To).noteWanted(m)
+		n.find(r.To).noteFirstEntries(n, m)
 		n.stream(r.To, m)
 	default:
 		panic(fmt.Sprintf("no way to send a %T", m))
