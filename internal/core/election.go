@@ -108,15 +108,15 @@ func (c *Core) decideVote(now time.Duration, r *proto.VoteRequest, respond proto
 		c.refuseVote(r, respond, proto.RefusalVoted)
 		return
 	}
-	if s := c.deferred; s != nil && (s.Term > r.LastLogTerm || s.Term == r.LastLogTerm && s.Index > r.LastLogIndex) {
-		c.endDeferral(now) // this node may be the last one with those entries
-		c.refuseVote(r, respond, proto.RefusalInstalling)
-		return
-	}
 	if c.log.MoreUpToDate(r.LastLogIndex, r.LastLogTerm) {
 		c.refuseVote(r, respond, proto.RefusalLongerLog)
 		c.campaignInstead(now, r.From)
 		c.campaignAsWitness(now)
+		return
+	}
+	if s := c.deferred; s != nil && r.LastLogIndex > 0 && (s.Term > r.LastLogTerm || s.Term == r.LastLogTerm && s.Index > r.LastLogIndex) {
+		c.endDeferral(now) // this node may be the last one with those entries
+		c.refuseVote(r, respond, proto.RefusalInstalling)
 		return
 	}
 	if r.Early && !c.yieldToEarlyCandidate(now, r) {

@@ -48,7 +48,7 @@ func (o *Owner) NeedsRestore(t *part.Turn) bool {
 
 // awaitsLog reports whether the restore waits for the entries that the snapshot covers. A start that found the state ahead of the log would
 // replace that. A write that lacks space may wait for the restore in turn.
-func awaitsLog(f Facts) bool {
+func awaitsLog(f *Facts) bool {
 	return f.Deferred() != nil || f.Snapshot().Index > max(f.Log().Compacted().Index, f.Log().Durable()) && !f.Pressure.IsScarce
 }
 

@@ -20,6 +20,7 @@ func TestHosted(t *testing.T) {
 		TestMoveLeavesNoCopyAndIsRestoredOnce,
 		TestRetainedEntriesOutlastSnapshotsAndRestarts,
 		TestRetainedEntriesMoveWithTheReplica,
+		TestRetainedEntriesArriveDespiteAnInterruption,
 		TestDurableStateMachineGoesOnWhereItWas,
 		TestExecuteWaitsForDiskSpace,
 	)

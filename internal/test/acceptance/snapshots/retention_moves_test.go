@@ -113,7 +113,7 @@ func TestRetainedEntriesArriveDespiteAnInterruption(t *testing.T) {
 	for name, interrupt := range map[string]func(*fixture.Cluster){
 		"restart":    func(c *fixture.Cluster) { c.Restart("d") },
 		"crash":      func(c *fixture.Cluster) { c.Kill("d"); c.Start("d") },
-		"new leader": func(c *fixture.Cluster) { c.Kill("a"); c.LeaderOf("b", "c") },
+		"new leader": func(c *fixture.Cluster) { c.Kill("a"); c.LeaderOf("b", "c"); c.Start("a") },
 		"reader that moves on at the leader": func(c *fixture.Cluster) {
 			c.Network.Isolate("d") // so it gets nothing as a precaution
 			time.Sleep(2 * electionTimeout)
