@@ -44,7 +44,7 @@ func (n *Node) Commands(ctx context.Context, from Index) iter.Seq2[Command, erro
 // disk, and may take effect even if ctx ends. If [Node.Commands] could not begin at from, the error matches
 // [ErrCompacted] and the previous request stays.
 //
-// A new, wiped or repaired member begins with the request of its leader, and gets those entries before it votes. A member
+// A new, wiped or repaired member follows the request of its leader until it gets its own, and gets those entries before it votes. A member
 // still drops the entries if its disk fills, in a restore or a recovery, or if it needs a snapshot from a leader that does not
 // retain them. It then sets Status.RetentionLost.
 func (n *Node) RetainLog(ctx context.Context, from Index) error {

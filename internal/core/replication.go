@@ -167,7 +167,7 @@ func (c *Core) handleAppendEntries(now time.Duration, r *proto.AppendEntries, re
 		c.rejectAppend(r, respond, proto.EntryID{Index: index, Term: term})
 		return
 	}
-	c.inheritRetention(*proto.RetainedFromIn(r))
+	c.followRetention(*proto.RetainedFromIn(r))
 	if fresh := c.FreshEntries(r); len(proto.RunsOf(fresh)) > 0 {
 		if err := c.appendFresh(r.From, fresh); err != nil {
 			c.replyError(respond, err)

@@ -29,9 +29,17 @@ func (c *Core) inheritRetention(from proto.Index) bool {
 	if from == 0 || c.RetainedFrom() > 0 || c.log.Last() > BootstrapIndex || c.IsWitness() {
 		return false
 	}
-	c.learned.Retention.From = from
+	c.learned.Retention.From, c.learned.Retention.IsInherited = from, true
 	c.NoteChange()
 	return true
+}
+
+// followRetention has an inherited retention rise and end with that of the leader, because no caller may ever ask this node.
+func (c *Core) followRetention(from proto.Index) {
+	if r := &c.learned.Retention; !c.inheritRetention(from) && r.IsInherited && (from == 0 || from > r.From) {
+		r.From, r.IsInherited = from, from > 0
+		c.NoteChange()
+	}
 }
 
 // installReceived takes over a snapshot on disk, with the base that a chunk names if this node has a use for that.

@@ -1,6 +1,7 @@
 package driver
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/raft/raft/internal/core"
@@ -147,6 +148,21 @@ func (d *Driver) noteDurable(e state.Synced) {
 func (d *Driver) LastCapture(applied proto.Index) *state.CaptureTask {
 	d.turn.Applied = applied
 	return d.state.LastCapture(&d.turn)
+}
+
+// LastWrite returns the write that records the repeats of a node that has stopped, or nil. All earlier writes must have succeeded.
+func (d *Driver) LastWrite(hasFailed bool) (*proto.SaveBatch, error) {
+	if hasFailed || d.room.WriteWaits() {
+		return nil, errors.New("the last write to the log has not succeeded")
+	}
+	if d.core.IsWriting() {
+		d.core.Step(d.turn.Now, core.SaveDone{})
+	}
+	d.recordRetention(d.feed.SaveRepeats(&d.turn))
+	if batch, ok := d.core.NextWrite(d.turn.Now); ok {
+		return &batch, nil
+	}
+	return nil, nil
 }
 
 // LastCompaction returns the write that ends that rescue, or false if the log has to stay. The hard state is not written

@@ -9,10 +9,7 @@ type Checkpoint struct {
 	Command  Index  // a state machine with this index has applied all commands up to the entry
 	Sessions []byte // at the entry; empty if there never were any
 
-	// For readers of the log. Each is zero if it is not known.
-	IdleAfter   EntryID // see [ForReaders]
-	RepeatsFrom Index   // the hard state may lack the repeats from this entry on, see [Retention]
-	Repeats     []byte  // those, up to the entry
+	IdleAfter EntryID // see [ForReaders]; zero if it is not known
 }
 
 // AppendCheckpoint appends a checkpoint, except for its entry, which the header of the file names.
@@ -34,6 +31,4 @@ func (p *Checkpoint) fields(c *codec) {
 	c.bytes(&p.Sessions)
 	c.optionalFields()
 	p.IdleAfter.fields(c)
-	number(c, &p.RepeatsFrom)
-	c.bytes(&p.Repeats)
 }

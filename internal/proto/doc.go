@@ -31,7 +31,7 @@
 //	 Divergence (At, Version, IsUncertain, AgreedAt, VoidUpTo), AcceptedAt, AskedBy, IsAlone, KeepsSessions,
 //	 askedBefore, Consent (Fingerprint, Members, Attempt), IsBound, FirstName, DismissedAt, Inviter, InviterAddress,
 //	 Retention (From, Lost, KnownUpTo, Repeats), HasSyncedCommands, SplitAt, RecoveredFrom, Quiet,
-//	 Retention.Idle (index and term of After, Last)]
+//	 Retention.Idle (index and term of After, Last), Retention.IsInherited]
 //
 // The [SnapshotMetadata] in a file is
 //

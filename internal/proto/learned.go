@@ -68,7 +68,7 @@ func (l *Learned) fields(c *codec) {
 	c.fingerprint(&l.AskedBy)
 	c.flag(&l.IsAlone)
 	c.flag(&l.KeepsSessions)
-	hasIdle := c.reading || l.Retention.Idle.Last > 0
+	hasIdle := c.reading || l.Retention.Idle.Last > 0 || l.Retention.IsInherited
 	hasAll := hasIdle || l.HasSyncedCommands || l.SplitAt > 0 || l.RecoveredFrom != [16]byte{} || l.Quiet > 0
 	hasRetention := hasAll || l.Retention.From > 0 || l.Retention.KnownUpTo > 0
 	hasRemoval := hasRetention || l.DismissedAt > 0 || l.Inviter != ""
@@ -100,6 +100,7 @@ func (l *Learned) fields(c *codec) {
 	}
 	if hasIdle {
 		l.Retention.Idle.fields(c)
+		c.flag(&l.Retention.IsInherited)
 	}
 }
 

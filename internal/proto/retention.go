@@ -5,7 +5,8 @@ package raft
 // The log does not show which commands of sessions the state machine has executed, and a start does not apply the entries
 // before its snapshot again. So that is stored too. Package feed encodes it.
 type Retention struct {
-	From Index
+	From        Index
+	IsInherited bool // no caller has set From, so it follows that of the leader
 
 	Lost      Index // the last entry about which it cannot be found out
 	KnownUpTo Index
@@ -23,7 +24,7 @@ type Retained struct {
 // RetainedIn returns that part of a chunk, which is not public.
 func RetainedIn(m *InstallSnapshot) *Retained { return &m.retained }
 
-// RetainedFromIn returns the index from which a leader retains its entries, if it tells a new member, or 0. That is not public either.
+// RetainedFromIn returns the index from which a leader retains its entries, or 0. That is not public either.
 func RetainedFromIn(m *AppendEntries) *Index { return &m.retainedFrom }
 
 // IdleEntries are entries without a command, so that no reader misses them. The zero value has none.

@@ -25,7 +25,6 @@ func (a *applier) persist(at proto.EntryID, isExact bool) state.Synced {
 		return synced
 	}
 	present := proto.Checkpoint{EntryID: at, Command: max(index, a.lastCommand), Sessions: a.sessions.Encode(), IdleAfter: a.idleAfter}
-	a.recent.addTo(&present)
 	if len(present.Sessions) == 0 && !isExact {
 		synced.Index = min(index, at.Index)
 		return synced
@@ -52,28 +51,26 @@ func (r *Replica) saveReplies() error {
 	if task == nil {
 		return nil
 	}
+	if err := r.saveRepeats(); err != nil {
+		return err
+	}
 	return guard.Call(theMachine, func() error { return a.persist(task.Metadata.EntryID, false).Err })
 }
 
-// recentRepeats are those that the hard state may lack. A checkpoint that the driver has not asked for carries them, because
-// no start replays the sessions before it.
+// recentRepeats are those after an entry, which the driver may have missed when it stopped.
 type recentRepeats struct {
 	after proto.Index
 	feed.Repeats
 }
 
-func (r *recentRepeats) addTo(p *proto.Checkpoint) {
-	if record := r.Record(0, p.Index); record.KnownUpTo == p.Index {
-		p.RepeatsFrom, p.Repeats = r.after+1, record.Repeats
+// saveRepeats makes one more ordinary write, with these in its hard state. No start replays the sessions before a checkpoint.
+func (r *Replica) saveRepeats() error {
+	r.driver.ResumeRepeats(r.applier.recent.after, r.applier.recent.Indexes(), true)
+	batch, err := r.driver.LastWrite(r.isSaving.Load())
+	if batch == nil {
+		return err
 	}
-}
-
-// repeatsIn returns what addTo has added, as far as it can be read.
-func repeatsIn(p proto.Checkpoint) recentRepeats {
-	if r := feed.Resume(proto.Retention{KnownUpTo: p.Index, Repeats: p.Repeats}); p.RepeatsFrom > 0 && r.Known() == p.Index {
-		return recentRepeats{p.RepeatsFrom - 1, r}
-	}
-	return recentRepeats{after: p.Index}
+	return r.storage.Save(*batch)
 }
 
 // persistRestore is persist for a sync that the driver has not asked for. Its checkpoint is that of the restored snapshot. The

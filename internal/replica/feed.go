@@ -46,6 +46,8 @@ func (r *Replica) resumeFeed(checkpoint proto.Checkpoint) {
 	a, log := r.applier, r.core.Log()
 	if term, isKnown := log.Term(a.reached); a.reached == checkpoint.Index && checkpoint.IdleAfter.Index > 0 {
 		a.idleAfter = checkpoint.IdleAfter
+	} else if a.reached == 0 {
+		a.idleAfter = proto.EntryID{Index: core.BootstrapIndex, Term: core.BootstrapTerm}
 	} else if isKnown {
 		a.idleAfter = proto.EntryID{Index: a.reached, Term: term}
 	}

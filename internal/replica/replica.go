@@ -73,11 +73,13 @@ type Replica struct {
 	tuning        atomic.Pointer[Tuning]       // nil: the settings hold
 	identity      atomic.Pointer[proto.Header] // of a request to the leader
 	sessionNames  atomic.Pointer[proto.SessionNames]
-	namedUpTo     atomic.Uint64            // the commit index; it is stored after sessionNames
-	commonKind    atomic.Uint32            // the last kind of entries that may be proposed
-	repairs       atomic.Uint64            // how often data were set aside
-	repairedAt    atomic.Int64             // when that last happened
-	backup        atomic.Pointer[progress] // the last one that was begun, until it ends
+	namedUpTo     atomic.Uint64 // the commit index; it is stored after sessionNames
+
+	isSaving   atomic.Bool              // the last write has not succeeded yet
+	commonKind atomic.Uint32            // the last kind of entries that may be proposed
+	repairs    atomic.Uint64            // how often data were set aside
+	repairedAt atomic.Int64             // when that last happened
+	backup     atomic.Pointer[progress] // the last one that was begun, until it ends
 
 	firstDisk   atomic.Pointer[firstDisk]       // nil until the replica has begun to serve
 	stagingArea atomic.Pointer[store.Snapshots] // of the last disk that was served

@@ -106,21 +106,18 @@ func replyOf(r ApplyResult, known proto.ApplyErrors) session.Reply {
 // has applied. It takes the table of the checkpoint or of a snapshot, and brings it up to date from the log, without the
 // replies, which cannot be produced again. If all snapshots with sessions are ahead of the state
 // machine, it must restore the newest one.
-func recoverSessions(storage store.Storage, d *driver.Driver, found state.Recovered, recent *recentRepeats) (*session.Table, error) {
+func recoverSessions(storage store.Storage, d *driver.Driver, found state.Recovered) (*session.Table, error) {
 	v, snapshots := d.View(), store.SnapshotsOf(storage)
 	id := v.Header.From
 	table, err := session.Decode(found.Checkpoint.Sessions)
 	at := found.Checkpoint.Index
-	*recent = repeatsIn(found.Checkpoint)
 	if at == 0 || at < v.First-1 || at > v.Applied {
 		table, at, err = sessionsAt(snapshots, v.Applied, v.First-1, v.Last, v.KeepsSessions)
-		*recent = recentRepeats{after: at}
 	}
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("raft: node %s cannot load its client sessions: %w", id, err)
 	case table == nil && v.Snapshot <= v.Applied && endsSessions(&v):
-		recent.after = v.Applied
 		d.ResumeRepeats(v.Applied, nil, false)
 		return session.New(), checkSessionsUnneeded(storage, &v, lackOfSessions(snapshots, found))
 	case table == nil && v.Snapshot <= v.Applied:
@@ -138,8 +135,7 @@ func recoverSessions(storage store.Storage, d *driver.Driver, found state.Recove
 	if err != nil {
 		return nil, fmt.Errorf("raft: node %s: entries %d to %d of the log cannot be read for the sessions in them: %w", id, at+1, v.Applied, err)
 	}
-	recent.Add(v.Applied, repeats)
-	d.ResumeRepeats(recent.after, recent.Indexes(), table.WasUsed())
+	d.ResumeRepeats(at, repeats, table.WasUsed())
 	return table, nil
 }
 

@@ -329,7 +329,7 @@ func TestSessionsOfAStateMachineThatIsAhead(t *testing.T) {
 		}
 		d := driver.New(c, driver.Settings{})
 		d.Resume(state.Recovered{Applied: applied})
-		table, err := recoverSessions(read, d, state.Recovered{}, new(recentRepeats))
+		table, err := recoverSessions(read, d, state.Recovered{})
 		return table, d, err
 	}
 	take := func(index proto.Index) {

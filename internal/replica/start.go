@@ -62,8 +62,7 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 	if err != nil {
 		return err
 	}
-	var recent recentRepeats
-	if err := cmp.Or(r.resumeState(storage, d, found, &recent), r.resumeWitness(storage, d)); err != nil {
+	if err := cmp.Or(r.resumeState(storage, d, found), r.resumeWitness(storage, d)); err != nil {
 		return err
 	}
 	if to, isDue := c.Jump(); isDue {
@@ -88,9 +87,10 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 		ticket:         returning,
 		hasStaleTicket: isStale,
 	}
+	r.isSaving.Store(false)
 	r.applier.values, r.applier.lastCommand = &r.values, found.LastCommand
 	r.applier.alreadyApplied, r.applier.reached = d.Progress()
-	r.applier.recent, r.applier.checkpointed = recent, found.Checkpoint.Index
+	r.applier.recent.after, r.applier.checkpointed = r.applier.reached, found.Checkpoint.Index
 	r.resumeFeed(found.Checkpoint)
 	r.applier.awaitsFirstSync = r.machine.isDurable() && !c.Learned().HasSyncedCommands && c.Log().FirstKept() == 1
 	r.Routes.Name(d.UpdateAddresses())
@@ -189,15 +189,14 @@ func (r *Replica) saveFirstState(storage store.Storage, returning *proto.Ticket)
 }
 
 // resumeState finds the sessions that belong to the state machine, unless both have outlived a damaged disk.
-func (r *Replica) resumeState(storage store.Storage, d *driver.Driver, found state.Recovered, recent *recentRepeats) (err error) {
+func (r *Replica) resumeState(storage store.Storage, d *driver.Driver, found state.Recovered) (err error) {
 	switch {
 	case d.HasPartialState():
 		r.sessions = session.New()
 	case r.survived > 0:
 		d.ResumeAt(r.survived)
-		recent.after = r.survived
 	case r.machine.isDurable():
-		r.sessions, err = recoverSessions(storage, d, found, recent)
+		r.sessions, err = recoverSessions(storage, d, found)
 	default:
 		r.sessions = session.New()
 	}

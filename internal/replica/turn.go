@@ -134,6 +134,7 @@ func (r *Replica) execute(w *driver.Work, v *driver.View) error {
 		r.send(request)
 	}
 	if w.Save != nil {
+		r.isSaving.Store(true)
 		r.env.Save(*w.Save)
 	}
 	for _, read := range w.Reads {
@@ -211,6 +212,7 @@ func (r *Replica) send(request core.Request) {
 // has found no space has not begun, and is repeated. Any goroutine may call it.
 func (r *Replica) Saved(err error) {
 	if err == nil {
+		r.isSaving.Store(false)
 		r.Inbox.sendOfferedAck()
 		r.Post(core.SaveDone{})
 		return

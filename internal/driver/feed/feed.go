@@ -148,9 +148,12 @@ func (f *Feed) serve(t *part.Turn, w *Wait, maxBytes int) bool {
 	return true
 }
 
-// lastMissed returns the last compacted entry that may be a command.
+// lastMissed returns the last compacted entry that may be a command, or 0. Entry 1 never is one.
 func (f *Feed) lastMissed(t *part.Turn) proto.Index {
-	return f.idle.LastMissed(t.Log().Compacted()).Index
+	if last := f.idle.LastMissed(t.Log().Compacted()).Index; last > core.BootstrapIndex {
+		return last
+	}
+	return 0
 }
 
 // checkReadable returns an error if a reader would miss an entry from an index on.

@@ -16,13 +16,11 @@ type offer struct {
 	Repeats
 }
 
-// Offer adds what a leader retains to a request that is about to leave: to a chunk, or to the first entries for a member that was added.
+// Offer adds what a leader retains to a request that is about to leave.
 func (f *Feed) Offer(t *part.Turn, r *core.Request) {
 	switch m := r.Message.(type) {
 	case *proto.AppendEntries:
-		if m.PrevLogIndex <= core.BootstrapIndex && t.Configuration().Origins[r.To].Added > 0 {
-			*proto.RetainedFromIn(m) = f.RetainedFrom(t)
-		}
+		*proto.RetainedFromIn(m) = t.RetainedFrom()
 	case *proto.InstallSnapshot:
 		// A full follower gets a snapshot in place of the log. The log before an accepted state leads to another.
 		p, base := t.Follower(r.To), max(t.Log().Compacted().Index, core.BootstrapIndex)
@@ -57,7 +55,7 @@ func (f *Feed) NoteSnapshot(t *part.Turn, was Before, offered proto.Retained, co
 	if offered.KnownUpTo > 0 && (t.Incoming() != nil || t.Deferred() != nil) {
 		f.offer = offer{offered.Base.Index, Resume(offered.Retention)}
 	}
-	m, base, from := cmp.Or(complete, was.deferred), t.Log().Compacted().Index, t.RetainedFrom()
+	m, base, own := cmp.Or(complete, was.deferred), t.Log().Compacted().Index, t.Learned().Retention
 	switch {
 	case m == nil || base == was.compacted:
 		return nil
@@ -68,12 +66,12 @@ func (f *Feed) NoteSnapshot(t *part.Turn, was Before, offered proto.Retained, co
 	default:
 		told := proto.ForReadersIn(m)
 		f.idle = proto.IdleEntries{After: cmp.Or(told.IdleAfter, m.EntryID), Last: m.Index}
-		if from == 0 && was.last <= core.BootstrapIndex && told.RetainedFrom <= f.lastMissed(t) { // its author has retained what this new member lacks
-			from = told.RetainedFrom
+		if own.From == 0 && was.last <= core.BootstrapIndex && told.RetainedFrom <= f.lastMissed(t) { // its author has retained what this new member lacks
+			own.From, own.IsInherited = told.RetainedFrom, told.RetainedFrom > 0
 		}
 	}
 	f.offer = offer{}
-	return f.record(t, from)
+	return f.record(t, own)
 }
 
 // EndsDeferral reports whether a follower is to do without the entries before its snapshot.

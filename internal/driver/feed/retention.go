@@ -91,20 +91,21 @@ func (f *Feed) retain(t *part.Turn, e RetainRequested) (record *proto.Retention)
 		t.End(e.Done, 0, err)
 		return nil
 	}
-	if e.From != t.RetainedFrom() {
-		record = f.record(t, e.From)
+	if e.From != t.RetainedFrom() || t.Learned().Retention.IsInherited {
+		record = f.record(t, proto.Retention{From: e.From})
 	}
-	f.retention.saving = append(f.retention.saving, savingRetention{max(f.retention.recordedBy, t.LastChange()), e.Done}) // it may just have been inherited
+	f.retention.saving = append(f.retention.saving, savingRetention{max(f.retention.recordedBy, t.LastChange()), e.Done}) // an inherited one may just have ended
 	return record
 }
 
-func (f *Feed) record(t *part.Turn, from proto.Index) *proto.Retention {
+// record returns one with the request of another, and all that is known now. It keeps the repeats that a start has found.
+func (f *Feed) record(t *part.Turn, of proto.Retention) *proto.Retention {
 	f.retention.recordedAt, f.retention.recordedBy = t.Finished(), t.LastChange()+1
 	var record proto.Retention
-	if from > 0 || f.retention.hasSessions {
-		record = f.repeats.Record(from, max(t.Log().Durable(), t.Snapshot().Index))
+	if of.From > 0 || f.retention.hasSessions || t.Learned().Retention.KnownUpTo > t.Applied {
+		record = f.repeats.Record(of.From, max(t.Log().Durable(), t.Snapshot().Index))
 	}
-	record.Idle = f.idle
+	record.IsInherited, record.Idle = of.IsInherited, f.idle
 	return &record
 }
 
@@ -126,7 +127,7 @@ func (f *Feed) AreRepeatsSaved(t *part.Turn) bool {
 // SaveRepeats returns the record that has them, as NextRetention does.
 func (f *Feed) SaveRepeats(t *part.Turn) *proto.Retention {
 	if f.keepsRepeats(t) && f.retention.recordedAt != t.Applied {
-		return f.record(t, t.RetainedFrom())
+		return f.record(t, t.Learned().Retention)
 	}
 	return nil
 }

@@ -32,10 +32,12 @@ type retentionState struct {
 	deferredFor proto.NodeID
 }
 
-// legacy is what leaders retained while they sent an incarnation its first entries or its first snapshot.
+// legacy is what leaders retained while they sent an incarnation entries or a snapshot.
 type legacy struct {
 	from      []proto.Index // 0: nothing
 	isSettled bool          // the node has a log, or its own request
+
+	isFollowed bool // it has inherited, and has no request of its own
 }
 
 // promised returns the first entry that the present disk must keep, or 0.
@@ -52,7 +54,7 @@ func (n *node) retain(from proto.Index, done func(error)) {
 		return
 	}
 	epoch, isWitness, disk := n.epoch, n.isWitness, n.driver.Settings().Incarnation
-	n.retainingIn, n.legacyOf(disk).isSettled = epoch, true
+	n.retainingIn, n.legacyOf(disk).isSettled, n.legacyOf(disk).isFollowed = epoch, true, false
 	n.world.Log(sim.Line{Kind: "ask to retain", Node: n.number, Peer: -1, Text: fmt.Sprint(n.name, "from entry ", from)})
 	if was := n.promised(); from == 0 || was == 0 {
 		n.retainedFrom = 0
@@ -126,13 +128,9 @@ func (n *node) noteCandidate(m *proto.VoteRequest) {
 	}
 }
 
-// noteFirstEntries records entries that a leader sends to the node, if they may be its first.
-func (n *node) noteFirstEntries(leader *node, m *proto.AppendEntries) {
-	switch {
-	case m.PrevLogIndex > core.BootstrapIndex:
-	case leader.driver.Configuration().Origins[n.id].Added == 0:
-		n.noteLegacy(m.Disk, 0)
-	default:
+// noteEntries records what a leader retains when it sends entries to the node. One that is lost promises nothing.
+func (n *node) noteEntries(leader *node, m *proto.AppendEntries) {
+	if l := n.legacyOf(m.Disk); !l.isSettled || l.isFollowed {
 		n.noteLegacy(m.Disk, leader.keptForReaders())
 	}
 }
@@ -153,9 +151,14 @@ func (n *node) noteLegacy(incarnation uint64, from proto.Index) {
 	}
 }
 
-// checkLegacy requires that a new member retains what its leader did. That is a promise like one of RetainLog.
+// checkLegacy requires that a new member retains what its leader did. That is a promise like one of RetainLog, and rises and ends with the leader's.
 func (n *node) checkLegacy() {
 	l := n.legacies[n.durable.Incarnation]
+	if l != nil && l.isFollowed && n.retainedFrom > 0 {
+		if n.retainedFrom = slices.Max(l.from); slices.Contains(l.from, 0) {
+			n.retainedFrom = 0
+		}
+	}
 	if l == nil || l.isSettled || n.last <= core.BootstrapIndex || n.isWitness {
 		return
 	}
@@ -165,7 +168,7 @@ func (n *node) checkLegacy() {
 	case !slices.Contains(l.from, from):
 		n.judge.Failf("a new member retains what its leader does", "%s retains from %d on, and its leaders from %v", n.id, from, l.from)
 	default:
-		n.retainedFrom, n.leastAsked, n.retainedBy = from, from, n.durable.Incarnation
+		n.retainedFrom, n.leastAsked, n.retainedBy, l.isFollowed = slices.Max(l.from), from, n.durable.Incarnation, true
 		n.world.Count("retentions inherited")
 	}
 }

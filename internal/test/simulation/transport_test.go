@@ -48,7 +48,7 @@ func (n *node) send(r core.Request) {
 		sendCall[proto.InstallSnapshot, proto.SnapshotResponse](n, r)
 	case *proto.AppendEntries:
 		n.find(r.To).noteWanted(m)
-		n.find(r.To).noteFirstEntries(n, m)
+		n.find(r.To).noteEntries(n, m)
 		n.stream(r.To, m)
 	default:
 		panic(fmt.Sprintf("no way to send a %T", m))

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/test/fixture"
 )
 
@@ -156,5 +157,33 @@ func TestReplyOutlivesAStopAmidItsBatch(t *testing.T) {
 		result, err := c.ProposeNth(c.Leader(), s, 1, "once")
 		require.NoError(t, err)
 		require.Equal(t, "noted", string(result.Response))
+	})
+}
+
+func TestReaderOfAGroupWithoutCommandsGoesOnAtANewMember(t *testing.T) {
+	withBothMachines(t, 3, func(c *raft.Config) { c.TrailingEntries = 1 }, func(t *testing.T, c *fixture.Cluster) {
+		for _, id := range []raft.NodeID{"b", "c", "a"} {
+			c.MakeLeader(id)
+		}
+		addBehindSnapshot(c, "d")
+		c.ProposeMany("a", 0, 1)
+		c.AwaitEqual()
+		requireFeed(c, "d", 1, 1)
+	})
+}
+
+// Version 0.4.0 finds the repeats nowhere else, and would give the retention up.
+func TestCleanStopRecordsTheRepeatsBeforeItsCheckpoint(t *testing.T) {
+	inFeedCluster(t, 1, fixture.DurableMachines(nil), func(t *testing.T, c *fixture.Cluster) {
+		require.NoError(t, c.Node("a").RetainLog(t.Context(), 1))
+		proposeTwice(c, 3)
+		last := c.Status("a").LastIndex
+		c.Stop("a")
+		stored, err := c.Members["a"].Disk.Load()
+		require.NoError(t, err)
+		var learned proto.Learned
+		require.NoError(t, learned.Unmarshal(stored.HardState.Learned))
+		require.Equal(t, last, learned.Retention.KnownUpTo)
+		require.NotEmpty(t, learned.Retention.Repeats)
 	})
 }

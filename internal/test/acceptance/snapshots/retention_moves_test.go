@@ -54,13 +54,12 @@ func requireRetained(c *fixture.Cluster, id raft.NodeID, from raft.Index) {
 	require.False(c.T, c.Status(id).RetentionLost)
 }
 
-// addHalfway adds d, which gets its snapshot, and then a few of the retained entries. Until the next Intercept it gets no more.
+// addHalfway adds d, which runs already. It gets its snapshot, and then a few of the retained entries. Until the next Intercept it gets no more.
 func addHalfway(c *fixture.Cluster, from raft.Index) {
 	c.Network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
 		m, isAppend := message.(*raft.AppendEntries)
 		return raft.Verdict{Drop: isAppend && to == "d" && m.PrevLogIndex > from+5 && m.Entries.Len() > 0}
 	})
-	c.Join("d")
 	c.AddLater(c.T.Context(), "a", "d")
 	c.Eventually(convergeTime, "some retained entries", func() bool { return c.Status("d").LastIndex > from+5 })
 	time.Sleep(heartbeat)
@@ -94,6 +93,64 @@ func TestNewMemberThatNeedsNoSnapshotRetainsWhatItsLeaderDoes(t *testing.T) {
 }
 
 // Scenario Y3.
+func TestLeaderKeepsWhatOnlyItsFollowerStillRetains(t *testing.T) {
+	withBothMachines(t, 3, inSmallPieces, func(t *testing.T, c *fixture.Cluster) {
+		from := retainForSlowReader(c)
+		c.Join("d")
+		require.NoError(t, c.Node("d").RetainLog(t.Context(), from))
+		addHalfway(c, from)
+		c.Network.Isolate("d") // so it gets nothing as a precaution
+		time.Sleep(2 * electionTimeout)
+		require.NoError(t, c.Node("a").RetainLog(t.Context(), c.Status("a").LastIndex))
+		c.Network.Heal()
+		c.Network.Intercept(nil)
+		requireRetained(c, "d", from)
+	})
+}
+
+// A program need not call RetainLog on a member that never takes over.
+//
+// Scenario Y3.
+func TestInheritedRetentionFollowsTheLeaderUntilItIsAsked(t *testing.T) {
+	withBothMachines(t, 3, inSmallPieces, func(t *testing.T, c *fixture.Cluster) {
+		from := retainForSlowReader(c)
+		c.AddVoters("d", "e")
+		require.NoError(t, c.Node("e").RetainLog(t.Context(), from))
+		c.Restart("d")
+		for _, next := range []raft.Index{from + 5, 0} {
+			require.NoError(t, c.Node("a").RetainLog(t.Context(), next))
+			c.Propose("a", "later")
+			c.AwaitEqual()
+			require.Equal(t, next, c.Status("d").RetainedFrom)
+			require.Equal(t, from, c.Status("e").RetainedFrom)
+		}
+		c.TakeSnapshot("d")
+		require.Greater(t, c.Status("d").FirstIndex, from+unread)
+	})
+}
+
+func TestEndOfARetentionAtAStartKeepsTheRepeats(t *testing.T) {
+	options := fixture.Options{Configure: func(c *raft.Config) { c.SnapshotEntries, c.TrailingEntries = 40, 10 }}
+	inFeedCluster(t, 1, options, func(t *testing.T, c *fixture.Cluster) {
+		for range 2 {
+			proposeTwice(c, 21)
+			c.TakeSnapshot("a")
+		}
+		require.NoError(t, c.Node("a").RetainLog(t.Context(), c.Status("a").LastIndex+1))
+		from := c.Status("a").FirstIndex
+		before, err := readFeed(c, "a", from)
+		require.NoError(t, err)
+		c.Restart("a")
+		require.NoError(t, c.Node("a").RetainLog(t.Context(), 0))
+		c.Restart("a")
+		c.Leader()
+		after, err := readFeed(c, "a", from)
+		require.NoError(t, err)
+		require.Equal(t, before, after)
+	})
+}
+
+// Scenario Y3.
 func TestMemberThatFellBehindGetsWhatItRetains(t *testing.T) {
 	withBothMachines(t, 3, inSmallPieces, func(t *testing.T, c *fixture.Cluster) {
 		c.Stop("c")
@@ -114,16 +171,11 @@ func TestRetainedEntriesArriveDespiteAnInterruption(t *testing.T) {
 		"restart":    func(c *fixture.Cluster) { c.Restart("d") },
 		"crash":      func(c *fixture.Cluster) { c.Kill("d"); c.Start("d") },
 		"new leader": func(c *fixture.Cluster) { c.Kill("a"); c.LeaderOf("b", "c"); c.Start("a") },
-		"reader that moves on at the leader": func(c *fixture.Cluster) {
-			c.Network.Isolate("d") // so it gets nothing as a precaution
-			time.Sleep(2 * electionTimeout)
-			require.NoError(c.T, c.Node("a").RetainLog(c.T.Context(), c.Status("a").LastIndex))
-			c.Network.Heal()
-		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withBothMachines(t, 3, inSmallPieces, func(t *testing.T, c *fixture.Cluster) {
 				from := retainForSlowReader(c)
+				c.Join("d")
 				addHalfway(c, from)
 				interrupt(c)
 				c.Network.Intercept(nil)
@@ -170,6 +222,7 @@ func TestNewMemberCatchesUpWithoutEntriesThatAreGivenUp(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withBothMachines(t, 3, inSmallPieces, func(t *testing.T, c *fixture.Cluster) {
 				from := retainForSlowReader(c)
+				c.Join("d")
 				addHalfway(c, from)
 				giveUp(c)
 				c.Eventually(convergeTime, "the state", func() bool { return len(c.Applied("d")) == len(c.Applied("b")) })
