@@ -57,7 +57,8 @@ func (d *Driver) load() leading.Load {
 	unfinished := d.commands.unfinishedBytes
 	return leading.Load{
 		UnfinishedBytes: unfinished, IsThrottled: unfinished >= d.settings.MaxUnappliedBytes, IsRestoring: d.restore.IsUnderWay(&d.turn),
-		SaveWait: d.lag.SaveWait(d.turn.Now), AppliedAt: d.lag.AppliedAt(), SpooledAt: d.state.SpooledAt(), Reach: d.peers.Reach(&d.turn),
+		SaveWait: d.lag.SaveWait(d.turn.Now), AppliedAt: d.lag.AppliedAt(), IsStreaming: d.state.IsStreaming(), SpooledAt: d.state.SpooledAt(),
+		Reach: d.peers.Reach(&d.turn),
 	}
 }
 

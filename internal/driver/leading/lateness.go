@@ -70,6 +70,9 @@ func (l *Leadership) Excuse(t *part.Turn, load Load) {
 		return
 	}
 	s.Since = max(s.Since, s.excusedUntil(t, load))
+	if load.IsStreaming && t.Commit() >= s.Index { // a view may slow any state machine, and each successor would begin the stream anew
+		s.debt = 0
+	}
 	if finished := t.Allowance.FinishedBytes; finished >= s.finished+patienceTimeouts*proto.ProbeBytes { // as on the thinnest link
 		s.movedAt, s.finished = t.Now, finished
 	}

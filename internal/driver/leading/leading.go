@@ -69,6 +69,7 @@ type Load struct {
 	UnfinishedBytes int  // of those that are not yet both applied and on its disk
 	IsThrottled     bool // further commands wait for those
 	IsRestoring     bool // or for a backup
+	IsStreaming     bool // the state machine has a view open for a follower
 
 	SaveWait  time.Duration
 	AppliedAt time.Duration // when the applied index last grew

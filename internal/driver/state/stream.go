@@ -71,12 +71,13 @@ func (o *Owner) endStream(t *part.Turn, e Written) {
 	}
 }
 
-func (o *Owner) isStreaming() bool { return o.view.purpose == ForStream && o.view.phase == open }
+// IsStreaming reports whether the view is open for a follower.
+func (o *Owner) IsStreaming() bool { return o.view.purpose == ForStream && o.view.phase == open }
 
 // NoteChunk records how the view has fared in a read.
 func (o *Owner) NoteChunk(t *part.Turn, e core.ChunkRead) {
 	switch {
-	case !o.isStreaming() || e.View != o.stream.views:
+	case !o.IsStreaming() || e.View != o.stream.views:
 	case e.Err != nil:
 		o.fail(t, e.Err)
 	case e.Size > 0:
@@ -91,7 +92,7 @@ const spoolChunks = 4
 // file while the applier is stuck. That may wait for the view, as bbolt does before it grows its file, and commands must not wait for a
 // slow follower.
 func (o *Owner) AdvanceStream(t *part.Turn) (closes bool, spoolBytes int) {
-	if !o.isStreaming() {
+	if !o.IsStreaming() {
 		return false, 0
 	}
 	if p := t.Follower(o.view.to); p == nil || p.Transfer() == nil || !p.Transfer().IsStreamed() {

@@ -74,7 +74,7 @@ func (r *hostRun) checkSleep(g *simulation) error {
 	}
 	r.world.Count("sleeping leaders that were replaced")
 	r.endFaults()
-	if !r.within(40, g.sleeps) {
+	if !r.within(40, g.sleeps) && !g.excusesWakefulness() { // a damaged leader may sleep, but not as a follower
 		return fmt.Errorf("%s, and the group does not sleep again: %s", loss, g)
 	}
 	return nil

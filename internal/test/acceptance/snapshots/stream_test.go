@@ -294,6 +294,33 @@ func (d lockedDatabase) Sync() (raft.Index, error) {
 	return d.Database.Sync()
 }
 
+// strainedDatabase is slow while it has a view, like one that copies each page that it changes.
+type strainedDatabase struct{ *fixture.Database }
+
+func (d strainedDatabase) ApplyBatch(commands []raft.Command, results []raft.ApplyResult) {
+	if d.OpenViews.Load() > 0 {
+		time.Sleep(3 * electionTimeout / 2)
+	}
+	d.Database.ApplyBatch(commands, results)
+}
+
+func TestLeaderThatItsViewSlowsDownStays(t *testing.T) {
+	t.Parallel()
+	database := fixture.Databases(fixture.Options{}, streamPieces).Machine
+	strained := func(o *fixture.Options) {
+		o.Machine = func(id raft.NodeID) raft.StateMachine { return strainedDatabase{database(id).(*fixture.Database)} }
+	}
+	database("a").(*fixture.Database).OnWrite(func(ctx context.Context, _ int) error { return fixture.Sleep(ctx, electionTimeout) })
+	inStreamCluster(t, strained, func(t *testing.T, c streamCluster) {
+		term, added := c.Status("a").Term, c.add("d")
+		for ; len(added) == 0; time.Sleep(heartbeat) {
+			c.Propose("a", "x")
+		}
+		require.NoError(t, <-added)
+		require.Equal(t, term, c.Status("a").Term)
+	})
+}
+
 func TestCommandsDoNotWaitForTheFollowerOfABlockingView(t *testing.T) {
 	t.Parallel()
 	const pieces = 8 * streamPieces
