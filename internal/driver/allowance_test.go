@@ -13,7 +13,15 @@ import (
 
 // logAllowance leaves some bytes between the logs of a host and their ceiling.
 func logAllowance(left int64) part.Allowance {
-	return part.Allowance{CacheBytes: 1 << 20, LogBytes: 1<<20 - left, LogCeiling: 1 << 20}
+	return part.Allowance{CacheBytes: 1 << 20, Grant: part.Grant{Ceiling: 1 << 20, Bytes: left, Step: 1 << 20}}
+}
+
+// reachLevel gives the log of a node a level on its host, and has it measure a volume.
+func (r *rig) reachLevel(id proto.NodeID, level part.Level, disk proto.DiskSpace) {
+	a := r.driver(id).turn.Allowance
+	a.CacheBytes, a.MayWrite, a.Grant = 1<<30, true, part.Grant{Ceiling: 1 << 20, Bytes: 1 << 20, Step: 1 << 10, Level: level}
+	r.driver(id).Allow(a)
+	r.do(id, space.Measured(disk))
 }
 
 func TestLeaderStopsAtTheCeilingOfItsHostsLogs(t *testing.T) {
@@ -57,11 +65,10 @@ func TestFollowerThatHasExceededItsShareNamesLogBytes(t *testing.T) {
 	r.trailingEntries = 0
 	r.startAt("b", nodeState{log: "1 1", term: 2, commit: 2})
 	r.drain()
-	disk := volumeWith(512 << 10)
-	disk.Share = proto.LogShare{Step: 1 << 10, IsOverdrawn: true}
-	r.do("b", space.Measured(disk))
+	r.reachLevel("b", part.LogOverdrawn, volumeWith(512<<10))
 	r.takeSnapshot("b")
 	r.drain()
 	require.EqualValues(t, 2, r.core("b").Log().Compacted().Index)
+	r.driver("b").Allow(logAllowance(1 << 20))
 	require.Contains(t, r.reason("b"), "LogBytes")
 }

@@ -13,7 +13,7 @@ import (
 
 // noteSaved passes the end of a write to the core, unless it has overtaken that of the core.
 func (d *Driver) noteSaved() {
-	if compacted := d.room.NoteSaved(); compacted > 0 {
+	if compacted := d.room.NoteSaved(&d.turn); compacted > 0 {
 		d.core.NoteCompactionWritten(compacted)
 		return
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/raft/raft/internal/driver/fitness"
 	"github.com/raft/raft/internal/driver/leading"
 	"github.com/raft/raft/internal/driver/membership"
+	"github.com/raft/raft/internal/driver/part"
 	"github.com/raft/raft/internal/driver/readiness"
 	"github.com/raft/raft/internal/driver/reading"
 	"github.com/raft/raft/internal/driver/restoring"
@@ -102,7 +103,7 @@ func (d *Driver) stateFacts() *state.Facts {
 	f.Turn, f.Pressure = t, d.room.Pressure(t, d.state.Stored(t))
 	f.Claims, f.StreamTo = d.feed.AddClaims(f.Claims[:0], t), ""
 	if t.Leads() {
-		f.Claims = d.pace.AddClaims(d.catchUp.AddClaims(f.Claims, t, d.room.Disk().Share.IsLong))
+		f.Claims = d.pace.AddClaims(d.catchUp.AddClaims(f.Claims, t, t.Allowance.Grant.Level >= part.LogLong))
 		f.StreamTo = catchup.NextForView(t)
 	}
 	f.WantsChecksum, f.ChecksumNeedsView = d.comparison.WantsChecksum(t)
@@ -141,7 +142,7 @@ func (d *Driver) viewOfCatchUp() catchup.View {
 // witnessRoom returns what a witness tells its leader. Only a compaction rids it of damage, so it then states the smallest
 // window, which gets it every floor.
 func (d *Driver) witnessRoom() witness.Room {
-	disk := witness.Disk{Limit: int64(d.settings.WitnessBytes), Unused: d.room.Unused(), Commands: d.room.Commands(), Share: d.room.Disk().Share}
+	disk := witness.Disk{Limit: int64(d.settings.WitnessBytes), Unused: d.room.Unused(), Commands: d.room.Commands(), Share: d.turn.Allowance.Grant}
 	if d.damage.IsInLog(&d.turn) {
 		disk.Commands = 0
 	}

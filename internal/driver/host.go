@@ -20,7 +20,7 @@ func (d *Driver) SeeHost(h part.Host) { d.turn.Host = h }
 // Allow limits the steps that follow.
 func (d *Driver) Allow(a part.Allowance) {
 	d.turn.Allowance, d.turn.IsHosted = a, true
-	d.room.Allow(a, d.state.Stored(&d.turn))
+	d.room.Allow(&a.Grant, d.state.Stored(&d.turn))
 }
 
 // Demand returns what the last step has left in use or waiting.

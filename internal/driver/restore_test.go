@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/part"
 	"github.com/raft/raft/internal/driver/restoring"
-	"github.com/raft/raft/internal/driver/space"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -127,15 +127,15 @@ func TestNodeWithoutTheRestoredSnapshotLeadsNoLaterTerm(t *testing.T) {
 	}
 }
 
-// longLog makes a node want a snapshot, even amid a restore.
-var longLog = space.Measured{Share: proto.LogShare{Step: 1 << 10, IsLong: true}}
+// lengthenLog makes a node want a snapshot, even amid a restore.
+func (r *rig) lengthenLog(id proto.NodeID) { r.reachLevel(id, part.LogLong, proto.DiskSpace{}) }
 
 func TestSnapshotAmidARestoreLeavesThePiecesInTheLog(t *testing.T) {
 	r := restoringCluster(t)
 	call := r.beginRestore("a")
 	r.supply("a", call, false)
 	r.supply("a", call, false)
-	r.do("a", longLog)
+	r.lengthenLog("a")
 	r.pass(heartbeatInterval)
 	require.Equal(t, call.began, r.core("a").Snapshot().Index)
 }
@@ -152,7 +152,7 @@ func TestLaggingStateIsNotTakenForThatAtTheStartOfARestore(t *testing.T) {
 	r.pass(heartbeatInterval)
 	b.driver.core.NoteChange() // its write makes the core forget old configurations
 	r.do("b")
-	r.do("b", longLog)
+	r.lengthenLog("b")
 	r.apply("b")
 	require.Less(t, b.driver.View().Applied, call.began)
 	require.Nil(t, b.task.Capture)

@@ -12,7 +12,6 @@ import (
 	"github.com/raft/raft/internal/driver/pacing"
 	"github.com/raft/raft/internal/driver/part"
 	"github.com/raft/raft/internal/driver/rescue"
-	"github.com/raft/raft/internal/driver/space"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -93,7 +92,7 @@ func TestSpareBatchIsNotCompacted(t *testing.T) {
 	for range 7 {
 		r.commitWithSlow("c", roundTrip)
 	}
-	r.do("a", space.Measured{Share: proto.LogShare{Step: 1 << 10, IsLong: true}})
+	r.lengthenLog("a")
 	require.Equal(t, d.core.Log().Last(), r.takeSnapshot("a"))
 	require.Equal(t, 7, r.unsent("c"))
 	require.Equal(t, d.core.Peer("c").Next(), d.core.Log().FirstKept())

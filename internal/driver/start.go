@@ -65,7 +65,7 @@ func (d *Driver) CheckOldState() error { return state.CheckOld(&d.turn) }
 // in which a node reads its storage must not count, because no leader can reach it meanwhile.
 func (d *Driver) StartClock(now time.Duration) {
 	d.core.StartClock(now)
-	d.room.Start()
+	d.room.Start(&d.turn)
 	d.lag.StartClock(now)
 	d.comparison.StartClock(now)
 }

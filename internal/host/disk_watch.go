@@ -4,6 +4,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/raft/raft/internal/driver/part"
+	"github.com/raft/raft/internal/replica/budget"
 	"github.com/raft/raft/internal/store/wal"
 )
 
@@ -35,12 +37,36 @@ type freeWatch struct {
 	hasChanged atomic.Bool
 }
 
-func (w *freeWatch) note(room wal.Room) wal.Room {
+// measure returns the space of the log, and has the ledger divide it. With release the log first removes its recycled files.
+func (h *Host) measure(release bool) wal.Room {
+	room, w := h.log.MeasureSpace(release), &h.freeWatch
 	if was := w.free.Load(); max(room.Free-was, was-room.Free) > was/8 {
 		w.free.Store(room.Free)
 		w.hasChanged.Store(true)
 	}
+	if room.IsKnown() {
+		v := budget.Volume{Writable: room.Free + room.Secured, Unused: room.Free - room.Files, ShortAt: room.Entries}
+		if h.hasRefusedWrite() {
+			v.ShortAt = 0
+		}
+		h.Budgets.Volume.Store(&v)
+	}
 	return room
+}
+
+// MeasureLog implements [store.LogWriter].
+func (t *Tenant) MeasureLog(release bool) wal.Room { return t.host.gauge.Read(release) }
+
+// LogLevel returns how long the group's log is.
+func (t *Tenant) LogLevel() part.Level { return t.account.Level() }
+
+// HasUsedLogShare reports whether the group's commands must wait for a compaction, or soon will.
+func (t *Tenant) HasUsedLogShare() bool { return t.LogLevel() >= part.LogFull }
+
+// countLog tells the ledger what a log keeps.
+func (h *Host) countLog(key uint64) {
+	own, _ := h.log.LiveBytes(key)
+	h.Budgets.Account(key).Keep(own)
 }
 
 // SpaceTimeouts is how many election timeouts pass between two calls of [Host.WatchSpace].
@@ -49,14 +75,14 @@ const SpaceTimeouts = 8
 // WatchSpace has the sleepers whose logs are to be compacted measure their disk space, or all sleepers if the free space has
 // changed by an eighth. It may block, and one call is under way at a time.
 func (h *Host) WatchSpace() {
-	room := h.freeWatch.note(h.gauge.Read(false))
+	room := h.gauge.Read(false)
 	h.watchedSpace.Store(&room)
-	hasChanged, isShort := h.freeWatch.hasChanged.Swap(false), h.isVolumeShort(room)
-	if _, all := h.log.LiveBytes(0); !hasChanged && !isShort && all < int64(h.settings.LogBytes)/8*3 {
+	hasChanged := h.freeWatch.hasChanged.Swap(false)
+	if _, all := h.log.LiveBytes(0); !hasChanged && !h.hasRefusedWrite() && all < int64(h.settings.LogBytes)/8*3 && (all <= room.Entries || !room.IsKnown()) {
 		return
 	}
 	for _, group := range h.groups() {
-		if t := h.serving(group); t != nil && t.replica.IsAsleep() && (hasChanged || t.logShare(isShort).IsLong) {
+		if t := h.serving(group); t != nil && t.replica.IsAsleep() && (hasChanged || t.LogLevel() >= part.LogLong) {
 			t.replica.SpaceChanged()
 		}
 	}
@@ -68,11 +94,6 @@ func (h *Host) Volume() (free, size uint64) {
 		free, size = uint64(room.Free), uint64(room.Total)
 	}
 	return free, size
-}
-
-func (h *Host) isVolumeShort(room wal.Room) bool {
-	_, all := h.log.LiveBytes(0)
-	return room.IsKnown() && all > room.Entries || h.hasRefusedWrite()
 }
 
 // ShrinkLog has the shared log give up files that are too large for its volume.

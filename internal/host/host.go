@@ -34,7 +34,6 @@ type Host struct {
 	gauge   wal.Gauge
 	routes  *route.Table
 	pulses  pulses
-	pins    pins
 	rosters rosters
 
 	isIntroduced atomic.Bool // all groups of the linked peers have sent their heartbeats since the start
@@ -124,8 +123,7 @@ func Open(settings Settings, env Env) (*Host, error) {
 	}
 	h.Budgets.Host.Store(&replica.HostState{Links: h.pulses.exchange.Links()})
 	h.writer.init()
-	h.gauge.Measure = h.log.MeasureSpace
-	h.publishLogBytes()
+	h.gauge.Measure, h.Budgets.LogBytes = h.measure, int64(settings.LogBytes)
 	h.routes = route.New(route.Settings{
 		ElectionTimeout: settings.ElectionTimeout, Now: env.Now, Publish: env.UpdatePeers, Self: settings.ID, Peers: settings.Peers, IsLinked: h.isLinked,
 	})
@@ -182,6 +180,7 @@ func (h *Host) load() error {
 		if err != nil {
 			return err
 		}
+		h.countLog(key)
 		if l.hasReplica() {
 			h.setTenant(proto.GroupID(key), h.newTenant(proto.GroupID(key), l, byStart))
 		}

@@ -151,9 +151,7 @@ func (o *Offline) Save(batch proto.SaveBatch) error {
 func (*Offline) ShrinkLog() {}
 
 // MeasureLog implements [store.LogWriter].
-func (o *Offline) MeasureLog(release bool) (wal.Room, proto.LogShare) {
-	return o.log.MeasureSpace(release), proto.LogShare{}
-}
+func (o *Offline) MeasureLog(release bool) wal.Room { return o.log.MeasureSpace(release) }
 
 // write makes a change to the group's log durable.
 func (o *Offline) write(change wal.Change) error {

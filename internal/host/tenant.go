@@ -29,6 +29,7 @@ type Tenant struct {
 	Group      proto.GroupID
 	host       *Host
 	Routes     route.List
+	account    *budget.Account
 	directory  replica.Directory
 	origin     origin
 	invitation *proto.Learned // see replica.Settings
@@ -71,7 +72,7 @@ type heldRequest struct {
 
 func (h *Host) newTenant(group proto.GroupID, l label, o origin) *Tenant {
 	t := &Tenant{Group: group, host: h, Routes: route.List{Table: h.routes}, label: l, origin: o, forwarded: budget.Loan{Pool: &h.Budgets.Proposals}}
-	t.hasData = !t.IsNew()
+	t.hasData, t.account = !t.IsNew(), h.Budgets.Account(t.key())
 	t.directory = replica.Directory{
 		FS: vfs.Lazy(h.settings.FS, h.settings.Dir), Path: h.settings.Dir + groupsDir + "/" + dirName(group, l.generation),
 		LastState:  func() []byte { return h.log.Contents(t.key()).State },
@@ -124,10 +125,10 @@ func (t *Tenant) Directory() replica.Directory { return t.directory }
 
 // Configure completes the settings of a node with these Peers.
 func (t *Tenant) Configure(s *replica.Settings) {
-	s.Budgets, s.LogCeiling, s.Routes = t.host.Budgets, t.logCeiling, &t.Routes
+	s.Budgets, s.Account, s.Routes = t.host.Budgets, t.account, &t.Routes
 	s.SendNotices, s.SetMembers, s.Driver.Balances = t.host.sendNotices, t.SetMembers, t.host.settings.BalanceLeaders
 	s.ReportLostState, s.Driver.Holders = t.recordLostState, t.holders
-	s.ReportOlderCopy, s.ReportCluster, s.Invitation, s.PinLog = t.reportOlderCopy, t.noteCluster, t.invitation, t.pinLog
+	s.ReportOlderCopy, s.ReportCluster, s.Invitation = t.reportOlderCopy, t.noteCluster, t.invitation
 	s.Core.Group, s.Procedures.Group = t.Group, t.Group
 	s.Core.NeverBootstraps, s.Procedures.ReplacesLostDisk = t.label.exists, t.label.replacesLostDisk
 	// The host ignores requests for a stopped replica, group 0 may have plain nodes, and no answer shows a sole initial member

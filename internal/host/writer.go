@@ -194,7 +194,9 @@ func (h *Host) appendChanges(changes []wal.Change) {
 	}
 	w.phase.Add(1)
 	w.syncs.Time(h.env.Now()-began, 1)
-	h.publishLogBytes()
+	for i := range changes {
+		h.countLog(changes[i].Key)
+	}
 }
 
 // failLog closes the writer, and stops the host. Only the holder of the turn calls it.

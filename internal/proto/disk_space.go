@@ -17,20 +17,4 @@ type DiskSpace struct {
 	Entries  int64 // the largest write of commands that a shared log takes, unless Secured covers it
 
 	Newest, Older, Unfinished int64 // files of snapshots
-
-	Share LogShare
-}
-
-// LogShare describes a replica's part of a log that many groups share. It is zero if the replica has its own log.
-type LogShare struct {
-	Bytes       int64 // of the replica's entries
-	Step        int64 // how far the replica's log may grow until the next measurement
-	IsLong      bool  // the host has too many entries, and this log is among the longest
-	IsFull      bool  // it has more than its part
-	IsOverdrawn bool  // it also has what it may take while it writes a snapshot
-	Compacted   Index // what the log on the disk had dropped by then; set only if it is long
-
-	// A witness cannot compact at will. It is full once it keeps as much as all witnesses may still add together, which is
-	// Unused. What remains after that is divided evenly, into Windows. All is what the logs keep together.
-	Unused, Window, All int64
 }

@@ -164,13 +164,14 @@ func (in *dequeued) hasMoreFor(d *driver.Driver) bool {
 // dequeue returns all events, about room bytes of proposals, and the gathered reads if reads is
 // set. The inbox takes over spare, which must be empty.
 func (q *Inbox) dequeue(spare reusable, room int, reads bool) dequeued {
-	return q.dequeueWithin(spare, room, math.MaxInt, reads)
+	return q.dequeueWithin(spare, room, func() int { return math.MaxInt }, reads)
 }
 
-// dequeueWithin is dequeue for proposals that take at most diskSpace bytes of the log.
-func (q *Inbox) dequeueWithin(spare reusable, room, diskSpace int, reads bool) dequeued {
+// dequeueWithin is dequeue for proposals that take at most as many bytes of the log as takeSpace returns, which is called with mu held.
+func (q *Inbox) dequeueWithin(spare reusable, room int, takeSpace func() int, reads bool) dequeued {
 	q.mu.Lock()
 	defer q.unlock()
+	diskSpace := takeSpace()
 	out := dequeued{eventQueue: q.eventQueue, statusRequests: q.statusRequests, deferral: q.deferral}
 	q.eventQueue, q.statusRequests, q.deferral = spare.eventQueue, nil, deferral{}
 	q.hasUrgent.Store(false)

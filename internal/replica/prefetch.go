@@ -8,6 +8,7 @@ func (r *Replica) prefetchState() {
 	prefetch.Value(r)
 	prefetch.Value(r.share)
 	prefetch.Value(r.driver)
+	prefetch.Value(r.share.account)
 	prefetch.Value(r.core)
 	prefetch.Value(r.applier)
 	r.Meters.Sync.Prefetch()

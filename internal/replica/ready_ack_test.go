@@ -23,8 +23,8 @@ func newBusyFollower(t *testing.T) *busyFollower {
 	r, e := newManualReplica(t)
 	b := NewBudgets(1<<20, 1<<20)
 	b.IsBusy.Store(true)
-	r.share, r.Inbox.received.Pool = newShare(b, e.Wake, nil), &b.Received
-	r.settings.LogCeiling = func(_, _ int64) int64 { return 0 }
+	b.LogBytes = 1 << 20
+	r.share, r.Inbox.received.Pool = newShare(b, b.Account(1), e.Wake), &b.Received
 	f := &busyFollower{loneCaller: &loneCaller{Replica: r, t: t, env: e}, last: proto.EntryID{Index: 1, Term: 1}}
 	f.receive("x")
 	for e.saving != nil || e.task != nil {

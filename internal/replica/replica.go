@@ -12,6 +12,7 @@ import (
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/session"
+	"github.com/raft/raft/internal/replica/budget"
 	"github.com/raft/raft/internal/route"
 	"github.com/raft/raft/internal/store"
 )
@@ -109,10 +110,8 @@ type Settings struct {
 	Budgets          *Budgets    // nil without a host
 	Routes           *route.List // likewise: the replica then has a table of its own
 
-	// LogCeiling is set with Budgets. It returns [part.Allowance.LogCeiling].
-	LogCeiling func(all, ownUnwritten int64) int64
-	// PinLog is set with Budgets. It gets [part.Demand.Pinned] when that changes.
-	PinLog func(bytes int64)
+	// Account is set with Budgets.
+	Account *budget.Account
 	// SendNotices is set with Budgets. It does not block.
 	SendNotices func([]proto.RoutedNotice)
 	// SetMembers is set with Budgets. It gets the members, and those whose disks are being replaced. The rest decides who is probed.
@@ -188,7 +187,7 @@ func New(settings Settings, machine MachineFuncs, env Env) *Replica {
 	r.machine, r.Gate.left.L = machine.guarded().behind(&r.Gate), &r.Gate.mu
 	r.Inbox.init(settings.MaxPendingBytes, settings.MaxBatchBytes, env)
 	if b := settings.Budgets; b != nil {
-		r.share, r.Inbox.proposed.Pool, r.Inbox.received.Pool = newShare(b, env.Wake, settings.PinLog), &b.Proposals, &b.Received
+		r.share, r.Inbox.proposed.Pool, r.Inbox.received.Pool = newShare(b, settings.Account, env.Wake), &b.Proposals, &b.Received
 	}
 	r.lease.clock, r.tasks.alarm = env, NoAlarm
 	r.commonKind.Store(uint32(proto.LastKind))

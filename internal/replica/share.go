@@ -18,10 +18,7 @@ type Budgets struct {
 	Received  budget.Pool // a leader's entries, until they are on this disk
 	Caches    budget.Pool // the ends of the logs
 
-	space     atomic.Int64 // the sum of [part.Demand.Space]
-	unwritten atomic.Int64 // the sum of [part.Demand.Unwritten]
-	Lacking   atomic.Int64 // replicas with [part.Demand.LacksSpace]
-	LogBytes  atomic.Int64 // what the logs keep, after the last write
+	budget.Ledger
 
 	Writes, Sends, Receives budget.Slots // of snapshots
 	Elections, Bootstraps   budget.Slots
@@ -65,6 +62,7 @@ func (b *Budgets) SetReplicas(count int) {
 	b.Proposals.SetUsers(2 * count)
 	b.Received.SetUsers(count)
 	b.Caches.SetUsers(count)
+	b.Groups.Store(int64(count))
 }
 
 // MemoryBytes returns how much memory the replicas have borrowed.
@@ -75,15 +73,13 @@ func (b *Budgets) MemoryBytes() int64 {
 // share is what the turns of a replica hold of the budgets. The inbox holds the rest.
 type share struct {
 	*Budgets
-	cache                  budget.Loan
-	write, send, receive   budget.Claim
-	election               budget.Claim
-	ownSpace, ownUnwritten int64
-	ownLacking, ownFeeding int64
-	pinned, ownFinished    int64
-	pinLog                 func(int64)
-	writesLater            bool          // see [part.Demand]
-	lastChunk              time.Duration // when it arrived
+	cache                   budget.Loan
+	write, send, receive    budget.Claim
+	election                budget.Claim
+	account                 *budget.Account
+	ownFeeding, ownFinished int64
+	writesLater             bool          // see [part.Demand]
+	lastChunk               time.Duration // when it arrived
 
 	// When the snapshot that has the slot began or last grew, and how much all snapshots had written then.
 	writeMovedAt time.Duration
@@ -92,13 +88,9 @@ type share struct {
 	nextWrite *Job // of a captured snapshot, which waits for the slot if its capture was slow; nil: none
 }
 
-// newShare returns nil for a replica without a host.
-func newShare(b *Budgets, wake func(), pinLog func(int64)) *share {
-	if b == nil {
-		return nil
-	}
+func newShare(b *Budgets, account *budget.Account, wake func()) *share {
 	return &share{
-		Budgets: b, pinLog: pinLog, cache: budget.Loan{Pool: &b.Caches},
+		Budgets: b, account: account, cache: budget.Loan{Pool: &b.Caches},
 		write:    budget.Claim{Slots: &b.Writes, Wake: wake},
 		send:     budget.Claim{Slots: &b.Sends, Wake: wake},
 		receive:  budget.Claim{Slots: &b.Receives},
@@ -106,43 +98,29 @@ func newShare(b *Budgets, wake func(), pinLog func(int64)) *share {
 	}
 }
 
-// allowance returns what the next step may use.
-func (r *Replica) allowance() part.Allowance {
-	s := r.share
-	if s.writesLater { // this step may be the only one between two long tasks
-		s.write.Try(false)
-	}
-	logBytes := s.unwritten.Load() + s.LogBytes.Load() // in this order, so that no write slips between them
+// allow tells a driver what its next step may use, if that may append so many bytes.
+func (s *share) allow(d *driver.Driver, bytes int64) {
 	feeding := max(1, s.feeding.Load())
-	return part.Allowance{
+	d.Allow(part.Allowance{
 		CacheBytes:    s.cache.Limit(),
 		InflightBytes: int(max(1, s.Received.Size/4/feeding)), // well within what a host like this one takes
 		SnapshotRate:  max(1, s.snapshotRate/int(feeding)),
 		ProposedBytes: int(s.Proposals.Used()),
 		FinishedBytes: s.finished.Load(),
-		OthersSpace:   s.space.Load() - s.ownSpace,
-		LogBytes:      logBytes,
-		LogCeiling:    r.settings.LogCeiling(logBytes, s.ownUnwritten),
-		Lacking:       int(s.Lacking.Load()),
+		Grant:         s.account.Take(bytes),
 		MayWrite:      s.write.IsHeld(), MaySend: s.send.IsHeld(), IsBusy: s.IsBusy.Load(),
 		LacksElectionSlot: !s.election.IsHeld(),
 		MayKeepNeedless:   s.Caches.Used() < min(cheapCacheBytes, s.Caches.Size/8),
-	}
+	})
 }
 
 // hold borrows what a replica demands, and returns the rest.
 func (s *share) hold(demand part.Demand) {
 	s.cache.Set(demand.CachedBytes)
-	setPart(&s.space, &s.ownSpace, demand.Space)
-	setPart(&s.unwritten, &s.ownUnwritten, demand.Unwritten)
-	setPart(&s.Lacking, &s.ownLacking, int64(proto.BoolToUint(demand.LacksSpace)))
-	setPart(&s.feeding, &s.ownFeeding, int64(proto.BoolToUint(demand.IsFeeding)))
+	s.account.Hold(&demand)
+	budget.SetPart(&s.feeding, &s.ownFeeding, int64(proto.BoolToUint(demand.IsFeeding)))
 	s.ownFinished = min(s.ownFinished, demand.FinishedBytes) // the sum never falls
-	setPart(&s.finished, &s.ownFinished, demand.FinishedBytes)
-	if demand.Pinned != s.pinned {
-		s.pinned = demand.Pinned
-		s.pinLog(s.pinned)
-	}
+	budget.SetPart(&s.finished, &s.ownFinished, demand.FinishedBytes)
 	s.write.Want(demand.Writes)
 	s.send.Want(demand.Sends)
 	if demand.SendsToVoter && !s.send.IsHeld() {
@@ -153,14 +131,6 @@ func (s *share) hold(demand part.Demand) {
 		s.election.Hurry()
 	}
 	s.writesLater = demand.WritesLater
-}
-
-// setPart changes one part of a sum.
-func setPart(sum *atomic.Int64, part *int64, value int64) {
-	if value != *part {
-		sum.Add(value - *part)
-		*part = value
-	}
 }
 
 // updateShare frees what other groups must not wait for, and records what a turn has left in use.

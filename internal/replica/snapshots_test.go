@@ -74,7 +74,8 @@ func TestOnlyItsOwnDelayCostsASnapshotTheSlot(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r, env := newManualReplica(t)
-			r.share = newShare(NewBudgets(1<<20, 1<<20), env.Wake, nil)
+			b := NewBudgets(1<<20, 1<<20)
+			r.share = newShare(b, b.Account(1), env.Wake)
 			limit := stuckWriteTimeouts * r.settings.Core.ElectionTimeout
 			require.False(t, r.isWriteStuck(1))
 			excuse(t, r, 1+limit)

@@ -37,10 +37,10 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 		r.tuned = t
 		d.Tune(*t)
 	}
-	if r.share != nil {
-		d.Allow(r.allowance())
+	if s := r.share; s != nil && s.writesLater { // this step may be the only one between two long tasks
+		s.write.Try(false)
 	}
-	in := r.Inbox.dequeueWithin(r.spare, r.proposalCapacity(), d.DiskSpace(), d.WantsReads())
+	in := r.Inbox.dequeueWithin(r.spare, r.proposalCapacity(), r.takeSpace, d.WantsReads())
 	in.deferral.report(d)
 	if r.share != nil {
 		d.SeeHost(*r.share.Host.Load())

@@ -75,9 +75,7 @@ func (s *DiskStorage) Entries(first, last proto.Index, maxBytes int) (proto.Entr
 
 func (s *DiskStorage) files() LogFiles { return s.log }
 
-func (s *DiskStorage) measureLog(release bool) (wal.Room, proto.LogShare) {
-	return s.log.MeasureSpace(release), proto.LogShare{}
-}
+func (s *DiskStorage) measureLog(release bool) wal.Room { return s.log.MeasureSpace(release) }
 
 func (s *DiskStorage) shrinkLog() { s.log.Shrink() }
 

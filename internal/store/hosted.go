@@ -18,7 +18,7 @@ type HostedStorage struct {
 // LogWriter is what a host does for the storage of a group, because only it writes to the shared log.
 type LogWriter interface {
 	Save(proto.SaveBatch) error
-	MeasureLog(release bool) (wal.Room, proto.LogShare)
+	MeasureLog(release bool) wal.Room
 	ShrinkLog()
 }
 
@@ -47,9 +47,7 @@ func (s *HostedStorage) Entries(first, last proto.Index, maxBytes int) (proto.En
 
 func (s *HostedStorage) files() LogFiles { return s.log }
 
-func (s *HostedStorage) measureLog(release bool) (wal.Room, proto.LogShare) {
-	return s.MeasureLog(release)
-}
+func (s *HostedStorage) measureLog(release bool) wal.Room { return s.MeasureLog(release) }
 
 func (s *HostedStorage) shrinkLog() { s.ShrinkLog() }
 

@@ -18,17 +18,16 @@ func MeasureSpace(storage Storage, release bool) proto.DiskSpace {
 		return proto.DiskSpace{}
 	}
 	var log wal.Room
-	var share proto.LogShare
 	snapshots := SnapshotsOf(storage)
-	files := snapshots.Files.Usage(func() { log, share = disk.measureLog(release) })
+	files := snapshots.Files.Usage(func() { log = disk.measureLog(release) })
 	if !log.IsKnown() {
-		return proto.DiskSpace{Share: share}
+		return proto.DiskSpace{}
 	}
 	return proto.DiskSpace{
 		Free: log.Free, Total: log.Total, Log: log.Files, Recycled: log.Recycled, Secured: log.Secured, Reserve: log.Reserve,
 		Segment: log.Segment, Margin: snapshots.log.SmallestSegment(log.Total), Entries: log.Entries,
 		Spare: log.Spare, Outsized: log.Outsized, FreeInodes: log.FreeInodes, Inodes: log.Inodes, IsLimited: log.IsLimited,
-		Newest: files.Newest, Older: files.Older, Unfinished: files.Unfinished, Share: share,
+		Newest: files.Newest, Older: files.Older, Unfinished: files.Unfinished,
 	}
 }
 

@@ -33,7 +33,7 @@ func FilesOf(storage Storage) LogFiles {
 // onDisk is a storage in a data directory: its own, or that of a host.
 type onDisk interface {
 	files() LogFiles
-	measureLog(release bool) (wal.Room, proto.LogShare)
+	measureLog(release bool) wal.Room
 	shrinkLog()
 }
 

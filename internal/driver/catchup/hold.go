@@ -40,7 +40,7 @@ type Log struct {
 // slack returns what a follower may claim whatever the size of the state.
 func (l Log) slack(t *part.Turn) uint64 {
 	if t.IsHosted {
-		return uint64(min(int64(l.SnapshotBytes), t.Allowance.LogCeiling/8))
+		return uint64(min(int64(l.SnapshotBytes), t.Allowance.Grant.Ceiling/8))
 	}
 	return 4 * uint64(l.SnapshotBytes)
 }

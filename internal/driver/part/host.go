@@ -19,10 +19,7 @@ type Allowance struct {
 
 	FinishedBytes int64 // that have ever left ProposedBytes by being applied, which shows whether that queue moves
 
-	OthersSpace int64 // the sum of the other replicas' Demand.Space
-	LogBytes    int64 // of all replicas, with the entries that are not written yet
-	LogCeiling  int64 // how far this replica's commands may raise that; 0: no limit
-	Lacking     int   // how many replicas have Demand.LacksSpace
+	Grant Grant
 
 	MayWrite, MaySend bool // one snapshot
 	MayKeepNeedless   bool // all replicas together have few entries in memory
@@ -33,6 +30,33 @@ type Allowance struct {
 
 	LacksElectionSlot bool
 }
+
+// Grant is a replica's present part of the volume and of LogBytes. The zero value sets no limit.
+type Grant struct {
+	Bytes       int64 // that commands may add to its log
+	Ceiling     int64 // up to which any log may raise the sum of all
+	Level       Level
+	Kept        int64 // bytes of its entries on the disk
+	Step        int64 // how far its log may grow until the next measurement
+	OthersSpace int64 // the sum of the other replicas' Demand.Space
+	Lacking     int   // how many replicas have Demand.LacksSpace
+
+	// A witness cannot compact at will. It is full once it keeps as much as all witnesses may still add together, which is
+	// Unused. What remains after that is divided evenly, into Windows. All is what the logs keep together.
+	Unused, Window, All int64
+}
+
+// IsShared reports whether a host has made the grant.
+func (g *Grant) IsShared() bool { return g.Ceiling > 0 }
+
+// Level says how long a log is, beside the others of its host.
+type Level uint8
+
+const (
+	LogLong      Level = iota + 1 // the host has too many entries, and this log is among the longest
+	LogFull                       // it has more than its part
+	LogOverdrawn                  // it also has what it may take while it writes a snapshot
+)
 
 // Demand is what a replica uses of the budgets of its host, or waits for.
 type Demand struct {

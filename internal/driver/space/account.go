@@ -5,16 +5,18 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/part"
 	proto "github.com/raft/raft/internal/proto"
 )
 
 // account is what a node knows about its disk. The zero value sets no limit.
 type account struct {
 	budget
-	disk   proto.DiskSpace // the last measurement; zero if the size is unknown
-	others int64           // see facts
-	fullAt time.Duration   // when the disk became full, or the node last found some space
-	lacked int64           // the size at which the last snapshot failed for lack of space; 0 if it did not
+	disk      proto.DiskSpace // the last measurement; zero if the size is unknown
+	grant     part.Grant
+	compacted proto.Index   // up to where the log on the disk is
+	fullAt    time.Duration // when the disk became full, or the node last found some space
+	lacked    int64         // the size at which the last snapshot failed for lack of space; 0 if it did not
 
 	exceededShare bool // at the last measurement
 
@@ -35,12 +37,12 @@ type account struct {
 // because the system may fail to answer for a moment.
 func (a *account) setLimits(now time.Duration, disk proto.DiskSpace, u usage) bool {
 	a.measuring, a.changes = false, max(0, a.changes-1)
-	if disk.Total == 0 && disk.Share.Step == 0 {
+	if disk.Total == 0 && !a.grant.IsShared() {
 		return false
 	}
 	a.disk, a.growth, a.grown = disk, u.Growth, u.Grown
 	f := facts{
-		usage: u, disk: disk, others: a.others, spent: a.spent, wanted: a.wanted,
+		usage: u, disk: disk, grant: a.grant, spent: a.spent, wanted: a.wanted,
 		nextSnapshot: a.nextSnapshot(u), most: math.MaxInt64, keepsOlder: a.keptFor == u.Snapshot,
 	}
 	if a.changes > 0 { // the measurement may lack a snapshot whose entries Growth does not count
@@ -72,33 +74,27 @@ func (a *account) Unused() int64 {
 	if a.disk.Total == 0 {
 		return math.MaxInt64
 	}
-	return a.disk.Free + a.disk.Recycled - a.disk.Margin - 2*a.disk.Segment - a.others - a.spent
+	return a.disk.Free + a.disk.Recycled - a.disk.Margin - 2*a.disk.Segment - a.grant.OthersSpace - a.spent
 }
 
 // logBytes returns how much of the disk the entries of the log take, or a little more.
 func (a *account) logBytes() int64 {
-	if a.disk.Share.Step > 0 {
-		return a.disk.Share.Bytes
+	if a.grant.IsShared() {
+		return a.grant.Kept
 	}
 	return a.disk.Log - a.disk.Recycled - a.disk.Secured
 }
 
-// Disk returns the last measurement.
-func (a *account) Disk() proto.DiskSpace { return a.disk }
-
-// share returns what that says about this replica's part of a shared log. A compaction outdates it.
-func (a *account) share(compacted proto.Index) proto.LogShare {
-	if a.disk.Share.Compacted != compacted {
-		return proto.LogShare{}
-	}
-	return a.disk.Share
+// reaches reports whether the log has a level on its host. A compaction that is not written yet outdates that.
+func (a *account) reaches(level part.Level, compacted proto.Index) bool {
+	return a.grant.Level >= level && compacted <= a.compacted
 }
 
 // exceedsShare reports whether the replica must take no further commands until it has compacted its log. One that
 // is writing a snapshot goes further, because a large state takes long. An overdrawn log stays so until a measurement
 // shows otherwise, because a compaction may free little.
 func (a *account) exceedsShare(l logState) bool {
-	return l.CanShrink && (a.disk.Share.IsOverdrawn || a.share(l.Compacted).IsFull && !l.IsSnapshotting || a.isAtCeiling())
+	return l.CanShrink && (a.grant.Level == part.LogOverdrawn || a.reaches(part.LogFull, l.Compacted) && !l.IsSnapshotting || a.isAtCeiling())
 }
 
 // nextSnapshot estimates the size of the next snapshot.
@@ -198,7 +194,7 @@ func (a *account) interval(p pace) time.Duration {
 	switch {
 	case a.lacks() || p.WriteWaits:
 		return p.Eager
-	case a.disk.Share.Step > 0 && !a.plan.isTight && !a.disk.Share.IsLong: // thousands of replicas measure the same volume
+	case a.grant.IsShared() && !a.plan.isTight && a.grant.Level < part.LogLong: // thousands of replicas measure the same volume
 		return 8 * p.Usual
 	default:
 		return p.Usual
@@ -207,8 +203,9 @@ func (a *account) interval(p pace) time.Duration {
 
 // Start postpones the first measurement of a shared volume by the usual time. A host starts thousands of replicas, which
 // have just measured it.
-func (a *account) Start() {
-	if a.disk.Share.Step > 0 {
+func (a *account) Start(t *part.Turn) {
+	a.compacted = t.Log().SubmittedCompaction()
+	if a.grant.IsShared() {
 		a.dueAt = core.Never
 	}
 }

@@ -34,7 +34,7 @@ type admission struct {
 // without it has had space for long. It then stays. Its successor would soon hand over too, and the first entries of
 // all those leaders would fill the logs as fast as the hosts compact them.
 func (r *Room) sharesShortage(f Facts) bool {
-	return f.Leads() && f.Allowance.Lacking > fewLacking && r.isFreeing(f) &&
+	return f.Leads() && r.grant.Lacking > fewLacking && r.isFreeing(f) &&
 		!f.MajorityInContact(false, func(p *part.Follower) bool { return f.Now >= p.ShortUntil })
 }
 

@@ -16,8 +16,9 @@ type budget struct {
 	overdraft int64 // how much further a follower may go, because its leader learns late that it is full
 	spent     int64 // what the last measurement that was asked for may not include
 
-	allLogs, ceiling int64 // what the logs of a host keep together, and how far this one may raise that; 0: no limit
-	isExempt         bool  // from that ceiling, because it has nothing to compact
+	onHost   int64 // what is left of Grant.Bytes
+	isBound  bool  // by that
+	isExempt bool  // for now, because it has nothing to compact
 
 	wanted      int64 // the size of what did not fit, until something is appended
 	wantsPiece  bool  // that is a piece of a backup
@@ -28,7 +29,8 @@ type budget struct {
 // entryOverhead is what an entry takes beyond its data, at most.
 const entryOverhead = 8
 
-func logBytes(entries proto.Entries) int64 {
+// LogBytes returns how much of the disk entries take.
+func LogBytes(entries proto.Entries) int64 {
 	return int64(entries.Size() + raftlog.RunOverhead*len(proto.RunsOf(entries)))
 }
 
@@ -66,10 +68,10 @@ func (b *budget) Pieces() int64 {
 
 // BelowCeiling returns how many bytes of commands the log of a host still takes.
 func (b *budget) BelowCeiling() int64 {
-	if b.ceiling == 0 || b.isExempt {
+	if !b.isBound || b.isExempt {
 		return math.MaxInt64
 	}
-	return max(0, b.ceiling-b.allLogs)
+	return max(0, b.onHost)
 }
 
 func (b *budget) isAtCeiling() bool { return b.BelowCeiling() < max(1, b.wanted) }
@@ -86,7 +88,7 @@ func (b *budget) forSmall() int64 {
 func (b *budget) spend(bytes int64) {
 	if b.isLimited {
 		b.shrink(bytes)
-		b.spent, b.allLogs, b.wanted = b.spent+bytes, b.allLogs+bytes, 0
+		b.spent, b.onHost, b.wanted = b.spent+bytes, b.onHost-bytes, 0
 	}
 }
 
@@ -98,9 +100,9 @@ func (b *budget) shrink(bytes int64) {
 
 // limitCatchUp ends a follower's exemption from the ceiling after one committed entry, because it can compact that.
 func (b *budget) limitCatchUp(entries proto.Entries, leaderCommit proto.Index) {
-	if b.isExempt && b.ceiling > 0 && entries.Len() > 0 && entries.First() <= leaderCommit {
-		first := logBytes(proto.EntriesUpTo(entries, entries.First())) + entryOverhead
-		b.isExempt, b.ceiling = false, max(b.ceiling, b.allLogs+first)
+	if b.isExempt && b.isBound && entries.Len() > 0 && entries.First() <= leaderCommit {
+		first := LogBytes(proto.EntriesUpTo(entries, entries.First())) + entryOverhead
+		b.isExempt, b.onHost = false, max(b.onHost, first)
 	}
 }
 
@@ -112,7 +114,7 @@ func (b *budget) take(entries proto.Entries, leaderCommit proto.Index) proto.Ent
 		return entries
 	}
 	limit := min(b.physical, max(max(0, b.commands)+b.overdraft, b.small), b.BelowCeiling())
-	if bytes := logBytes(entries); bytes <= limit {
+	if bytes := LogBytes(entries); bytes <= limit {
 		b.spend(bytes)
 		return entries
 	}

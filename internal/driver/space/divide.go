@@ -3,6 +3,7 @@ package space
 import (
 	"math"
 
+	"github.com/raft/raft/internal/driver/part"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -32,7 +33,7 @@ type logState struct {
 type facts struct {
 	usage
 	disk         proto.DiskSpace
-	others       int64 // what the other replicas of a host will still take
+	grant        part.Grant
 	spent        int64 // what the measurement may not include
 	wanted       int64 // the size of what did not fit
 	logBytes     int64 // that a compaction could remove
@@ -72,7 +73,7 @@ func divide(f facts) (p plan) {
 	}
 	need := f.nextSnapshot + f.Growth
 	unused := disk.Free + disk.Unfinished - disk.Margin - 2*disk.Segment // for the log's next file, and the overdraft
-	unused -= f.others
+	unused -= f.grant.OthersSpace
 	p.isTight = (unused-need)/copies < max(f.Applied, f.wanted, disk.Reserve)
 	unused += disk.Recycled
 	if !f.keepsOlder {
@@ -98,25 +99,25 @@ func divide(f facts) (p plan) {
 	if lacksInodes(disk) {
 		forLog, forSmall, forPieces, p.isTight = min(forLog, 0), min(forSmall, 0), min(forPieces, 0), true
 	}
-	p.physical, p.reserve = writableBytes(disk)-f.spent, disk.Reserve
+	p.physical, p.reserve = writableBytes(disk, f.grant.IsShared())-f.spent, disk.Reserve
 	p.commands = min(forLog-f.spent, p.physical, f.most)
 	p.small = min(forSmall-f.spent, p.physical, f.most)
 	p.pieces = min(forPieces-f.spent, p.physical+min(f.Staged, max(0, p.physical))) // the staged backup goes with the last piece
 	p.freeable = min(forLog-f.spent+max(0, f.logBytes-disk.Segment)/copies, p.physical) - p.commands
 	p.isShort = p.commands < max(f.wanted, disk.Reserve/4) || forLog < f.Applied
 	p.step = max(min(disk.Secured-disk.Reserve, p.commands), disk.Reserve) / 4
-	if disk.Share.Step > 0 {
-		p.step = min(p.step, disk.Share.Step)
+	if f.grant.IsShared() {
+		p.step = min(p.step, f.grant.Step)
 	}
 	return p
 }
 
 // writableBytes returns how many bytes of commands the log can write. A node that accepts more cannot even vote
 // until there is space, because its writes stay in order.
-func writableBytes(disk proto.DiskSpace) int64 {
+func writableBytes(disk proto.DiskSpace, isShared bool) int64 {
 	// Free space counts by half, because other programs may take it before the log does.
 	unsecured := (disk.Free - disk.Margin) / 2
-	if disk.Share.Step > 0 && disk.Total > 0 { // a shared log keeps space for cleaning, and more with each file
+	if isShared && disk.Total > 0 { // a shared log keeps space for cleaning, and more with each file
 		unsecured = min(unsecured, disk.Entries-disk.Segment)
 	}
 	if lacksInodes(disk) {

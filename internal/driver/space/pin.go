@@ -4,7 +4,6 @@ import (
 	"math"
 
 	"github.com/raft/raft/internal/driver/part"
-	proto "github.com/raft/raft/internal/proto"
 )
 
 // pin is the part of a replica's log that stands in for its state. A host leaves it out of LogBytes, so that it costs other
@@ -41,11 +40,11 @@ func (r *Room) Pin(s part.Stored, lacksState bool, forFollower uint64) {
 func (r *Room) Pinned() int64 { return r.pin.bytes }
 
 // shrink follows a measurement of a log whose pin is not needed any more.
-func (p *pin) shrink(share proto.LogShare) {
+func (p *pin) shrink(g *part.Grant) {
 	switch {
 	case p.isNeeded:
-	case share.IsLong:
-		p.bytes = min(p.bytes, share.Bytes)
+	case g.Level >= part.LogLong:
+		p.bytes = min(p.bytes, g.Kept)
 	default:
 		p.bytes = 0
 	}

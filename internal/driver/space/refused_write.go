@@ -1,6 +1,8 @@
 package space
 
 import (
+	"cmp"
+
 	"github.com/raft/raft/internal/driver/part"
 	proto "github.com/raft/raft/internal/proto"
 )
@@ -48,10 +50,11 @@ func (r *Room) RepeatWrite(t *part.Turn) (batch *proto.SaveBatch) {
 }
 
 // NoteSaved ends a write. It returns up to where that has compacted the log if it has overtaken the write of the core, and otherwise 0.
-func (r *Room) NoteSaved() (compacted proto.Index) {
+func (r *Room) NoteSaved(t *part.Turn) (compacted proto.Index) {
 	w := &r.refused
 	if compacted, w.overtaking = w.overtaking, 0; compacted > 0 {
 		w.unsaved.Compacted = proto.EntryID{}
 	}
+	r.compacted = cmp.Or(compacted, t.Log().SubmittedCompaction())
 	return compacted
 }

@@ -90,45 +90,39 @@ func logOf(t *part.Turn, s part.Stored) logState {
 
 // Pressure returns how short the node is of space.
 func (r *Room) Pressure(t *part.Turn, s part.Stored) part.Pressure {
-	share, hasWaited := r.share(t.Log().Compacted().Index), r.isFull && t.Now >= r.fullAt+t.ElectionTimeout()/4
+	isLong, hasWaited := r.reaches(part.LogLong, t.Log().Compacted().Index), r.isFull && t.Now >= r.fullAt+t.ElectionTimeout()/4
 	return part.Pressure{
-		IsChanging: r.isChanging(), IsTight: r.plan.isTight, IsShort: r.plan.isShort, IsLong: share.IsLong, IsFull: r.isFull, HasWaited: hasWaited,
-		IsScarce:        r.plan.isTight || r.isFull || share.IsLong && share.Bytes > share.Unused,
-		EndsNecessities: hasWaited && (r.plan.isTight || r.disk.Share.Bytes > r.pin.bytes),
+		IsChanging: r.isChanging(), IsTight: r.plan.isTight, IsShort: r.plan.isShort, IsLong: isLong, IsFull: r.isFull, HasWaited: hasWaited,
+		IsScarce:        r.plan.isTight || r.isFull || isLong && r.grant.Kept > r.grant.Unused,
+		EndsNecessities: hasWaited && (r.plan.isTight || r.grant.Kept > r.pin.bytes),
 		ExceedsShare:    r.exceedsShare(logOf(t, s)), SnapshotLacked: r.snapshotLacksSpace(),
 		Spare: r.spareBytes(s.SnapshotBytes), Margin: r.disk.Margin,
 	}
 }
 
 // Allow limits the steps that follow to what the host leaves. Only a measurement gives space on the volume back.
-func (r *Room) Allow(a part.Allowance, s part.Stored) {
+func (r *Room) Allow(g *part.Grant, s part.Stored) {
 	granted := &r.admission.granted
-	if taken := a.OthersSpace - r.others; taken > 0 && r.disk.Total > 0 {
+	if taken := g.OthersSpace - r.grant.OthersSpace; taken > 0 && r.disk.Total > 0 {
 		r.shrink(taken / copies)
 		*granted = min(*granted, max(0, r.commands, min(r.small, smallBytes)))
 	}
-	r.others, r.allLogs, r.ceiling, r.isExempt = a.OthersSpace, a.LogBytes, a.LogCeiling, !s.CouldCompact
-	if s.MustGrow {
-		r.ceiling = 0
-	}
+	r.grant, r.onHost, r.isBound, r.isExempt = *g, g.Bytes, g.IsShared() && !s.MustGrow, !s.CouldCompact
 	*granted = min(*granted, r.BelowCeiling())
 }
 
 // AddDemand adds what the entries will take of a host's volume.
 func (r *Room) AddDemand(t *part.Turn, d *part.Demand) {
 	unwritten := t.Log().BytesAfter(t.Log().Durable())
-	d.LacksSpace, d.Space, d.Pinned = r.lacks() || r.WriteWaits(), unwritten, r.pin.bytes
+	d.LacksSpace, d.Space, d.Unwritten, d.Pinned = r.lacks() || r.WriteWaits(), unwritten, unwritten, r.pin.bytes
 	if !t.IsWitness() {
 		d.Space += r.growth + int64(t.Log().Grown()-r.grown) // for the next snapshot
-	}
-	if d.Pinned != pinsAll {
-		d.Unwritten = unwritten
 	}
 }
 
 // NoteMeasured sets the limits of the log, and reports whether the measurement says anything. Relieve follows then.
 func (r *Room) NoteMeasured(f Facts, disk proto.DiskSpace) bool {
-	r.pin.shrink(disk.Share)
+	r.pin.shrink(&r.grant)
 	return r.setLimits(f.Now, disk, usageOf(f))
 }
 
@@ -226,7 +220,7 @@ const fewLacking = 8
 // Measure adds a measurement to the jobs if one is due. The host of a sleeper watches the volume. All replicas of a host may
 // lack space at once, and their measurements must leave the processors to the snapshots that free some.
 func (r *Room) Measure(t *part.Turn, pieces int64, hasView bool, jobs *Jobs) {
-	eager := min(t.HeartbeatInterval()/4*time.Duration(max(fewLacking, t.Allowance.Lacking))/fewLacking, t.ElectionTimeout()/2)
+	eager := min(t.HeartbeatInterval()/4*time.Duration(max(fewLacking, r.grant.Lacking))/fewLacking, t.ElectionTimeout()/2)
 	p := pace{Usual: t.ElectionTimeout(), Eager: eager, IsWatched: t.IsAsleep, WriteWaits: r.WriteWaits()}
 	if log := t.Log(); r.isMeasurementDue(t.Now, p) {
 		r.beginMeasurement(t.Now, p, log.BytesAfter(log.Durable()))

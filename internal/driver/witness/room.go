@@ -3,6 +3,7 @@ package witness
 import (
 	"math"
 
+	"github.com/raft/raft/internal/driver/part"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -19,7 +20,7 @@ type Disk struct {
 	Limit    int64 // Config.WitnessBytes
 	Unused   int64 // of its volume
 	Commands int64 // what the log takes of that before the next measurement
-	Share    proto.LogShare
+	Share    part.Grant
 }
 
 // growth is how many times what it keeps the window of a witness on a host may be.
@@ -32,7 +33,7 @@ const growth = 3
 // keep. An idle one has only its even part of the rest, because all may wake at once.
 func RoomOf(last proto.Index, kept int64, d Disk) Room {
 	unused, window := min(d.Unused, Unknown), d.Commands
-	if d.Share.Step > 0 {
+	if d.Share.IsShared() {
 		unused = min(unused, d.Share.Unused)
 		byUse := float64(kept) * min(growth, float64(unused)/2/float64(max(1, kept, d.Share.All)))
 		window = min(window, max(d.Share.Window, int64(byUse)))

@@ -1,4 +1,4 @@
-// Package budget divides memory and turns among users that do not know each other. No call blocks.
+// Package budget divides memory, disk space and turns among users that do not know each other. No call blocks.
 package budget
 
 import "sync/atomic"

@@ -60,7 +60,7 @@ var mayImport = map[string]string{
 }
 
 // usersOfParts may also import the parts of the driver, for their events and results.
-var usersOfParts = []string{"driver", "procedure", "replica", "host", "overview", "stepped"}
+var usersOfParts = []string{"driver", "procedure", "replica", "host", "overview", "stepped", "budget"}
 
 func shortName(dir string) string {
 	return path.Base(path.Join(modulePath, dir))

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/raft/raft/internal/driver/part"
 	"github.com/raft/raft/internal/host"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
@@ -162,7 +163,7 @@ func (m *hostMachine) checkFiles() {
 		m.judge.Failf("bounded files", "the log of %s takes %d bytes for %d live ones, more than %d: %v", m.id, files, live, most, m.fileSizes())
 	}
 	for _, n := range m.replicas {
-		if n.tenant != nil && n.tenant.LogShare().IsLong {
+		if n.tenant != nil && n.tenant.LogLevel() >= part.LogLong {
 			m.world.Count("logs that were too long")
 		}
 	}
