@@ -138,7 +138,7 @@ func (r *Room) Advance(f Facts) {
 	if !a.isBlocked {
 		a.wasStuck, a.pendingAt = a.wasStuck && r.isFull, 0
 		if f.Leads() {
-			r.wantNothing() // the command that did not fit is gone
+			r.wanted = 0 // the command that did not fit is gone
 		}
 		return
 	}
@@ -146,7 +146,9 @@ func (r *Room) Advance(f Facts) {
 	if progress := f.Commit() + f.Log().Compacted().Index; !wasBlocked || progress != a.progress || awaitsWitness {
 		a.blockedAt, a.progress = f.Now, progress
 	}
-	r.want(a.next)
+	if r.isLimited && a.next > min(r.commands, r.BelowCeiling()) {
+		r.wanted, r.wantsPiece = a.next, false
+	}
 	wait := timeout / 2
 	if r.othersHaveSpace(f) && (r.isExhausted || f.MayHandOver) || r.isFreeing(f) || f.Limit.ForNext < needed && !f.Limit.KnowsRoom {
 		wait = 4 * timeout

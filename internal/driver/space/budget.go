@@ -162,21 +162,8 @@ func (b *budget) Commands() int64 {
 	}
 }
 
-// want records the size of the commands that wait on a leader, if they do not fit.
-func (b *budget) want(bytes int64) {
-	if b.isLimited && bytes > min(b.commands, b.BelowCeiling()) {
-		b.wanted, b.wantsPiece = bytes, false
-	}
-}
-
-// wantNothing records that no command waits on a leader.
-func (b *budget) wantNothing() { b.wanted = 0 }
-
 // IsFull reports whether the last measurement has found no space for what was wanted.
 func (b *budget) IsFull() bool { return b.isFull }
 
 // IsExhausted reports whether it has found no space for any command.
 func (b *budget) IsExhausted() bool { return b.isExhausted }
-
-// lacks reports whether something waits for space.
-func (b *budget) lacks() bool { return b.isFull || b.wanted > b.commands || b.isAtCeiling() }

@@ -3,44 +3,8 @@ package space
 import (
 	"math"
 
-	"github.com/raft/raft/internal/driver/part"
 	proto "github.com/raft/raft/internal/proto"
 )
-
-// usage is what a node has on its disk, and is about to write.
-type usage struct {
-	logState
-	Applied        int64       // bytes of the entries that were applied after the last compaction
-	Growth         int64       // how much all entries after it may add to the state
-	Grown          uint64      // bytes of all entries ever appended
-	Snapshot       proto.Index // the last entry that the newest snapshot covers
-	Incoming       uint64      // the size of the snapshot that a leader is sending
-	IsReceiving    bool
-	Pieces         int64 // bytes of the entries of a restore that is under way
-	Staged         int64 // the size of its backup, on the leader
-	Checkpoint     int64 // the size of the last one, beside which the next is written
-	CompactsBySync bool  // the log is compacted without snapshots
-}
-
-// logState is what decides whether a log has used up its part of a shared one.
-type logState struct {
-	Compacted      proto.Index
-	IsSnapshotting bool
-	CanShrink      bool // otherwise it has no bound, because it might wait for ever
-}
-
-// facts are all that the division of a disk depends on.
-type facts struct {
-	usage
-	disk         proto.DiskSpace
-	grant        part.Grant
-	spent        int64 // what the measurement may not include
-	wanted       int64 // the size of what did not fit
-	logBytes     int64 // that a compaction could remove
-	nextSnapshot int64
-	most         int64 // a bound on the commands from elsewhere
-	keepsOlder   bool  // the older snapshots cannot go
-}
 
 // plan is how many bytes the log may take, and what to do about more.
 type plan struct {
@@ -65,32 +29,56 @@ const keptInodes = 5
 // lacksInodes reports whether the log must not count on further files.
 func lacksInodes(disk proto.DiskSpace) bool { return disk.Inodes > 0 && disk.FreeInodes <= keptInodes }
 
-// divide turns a measurement into a plan.
-func divide(f facts) (p plan) {
-	disk := f.disk
+// growth returns how much the entries after the last compaction may add to the state: no more than their own size.
+func (f Facts) growth() int64 {
+	if f.IsWitness() {
+		return 0
+	}
+	return f.Stored.SinceSnapshot + f.Log().BytesAfter(f.Applied)
+}
+
+// nextSnapshot estimates the size of that.
+func (r *Room) nextSnapshot(f Facts) int64 {
+	size := max(r.disk.Newest+f.growth(), r.lacked)
+	if in := f.Incoming(); in != nil {
+		size = max(size, int64(min(max(in.Size(), in.Next()), uint64(r.disk.Total))))
+	}
+	return size
+}
+
+// Unused returns how much of the volume no log has taken or been promised.
+func (r *Room) Unused() int64 {
+	if r.disk.Total == 0 {
+		return math.MaxInt64
+	}
+	return r.disk.Free + r.disk.Recycled - r.disk.Margin - 2*r.disk.Segment - r.grant.OthersSpace - r.spent
+}
+
+// divide turns the last measurement into a plan, with at most so many bytes of commands.
+func (r *Room) divide(f Facts, most int64) (p plan) {
+	disk, snapshot, applied, isDurable := r.disk, r.nextSnapshot(f), f.Stored.SinceSnapshot, f.Settings().DurableMachine
 	if disk.Total == 0 { // only the shared log sets a limit
 		disk.Free, disk.Reserve = math.MaxInt64/4, 4<<10
 	}
-	need := f.nextSnapshot + f.Growth
-	unused := disk.Free + disk.Unfinished - disk.Margin - 2*disk.Segment // for the log's next file, and the overdraft
-	unused -= f.grant.OthersSpace
-	p.isTight = (unused-need)/copies < max(f.Applied, f.wanted, disk.Reserve)
+	need := snapshot + r.growth
+	unused := disk.Free + disk.Unfinished - disk.Margin - r.grant.OthersSpace - 2*disk.Segment // for the log's next file, and the overdraft
+	p.isTight = (unused-need)/copies < max(applied, r.wanted, disk.Reserve)
 	unused += disk.Recycled
-	if !f.keepsOlder {
+	if r.keptFor != f.Snapshot().Index {
 		unused += disk.Older
 	}
 	// A node that is full of state must be able to shrink it. So small commands and pieces get the space of the overdraft too.
 	utmost := unused + disk.Segment + min(disk.Spare, disk.Segment)
 	forLog, forSmall, forPieces := (unused-need)/copies, (utmost-need)/copies, (utmost-2*f.Pieces)/copies
-	if !f.CompactsBySync {
+	if !isDurable {
 		// The staged backup is gone before the snapshot of the pieces begins, and the present one before their third copy. If the
 		// restore fails, the next snapshot is one of the present state.
 		room := utmost + f.Staged
-		forPieces = max(forPieces, min((room+disk.Newest-2*f.Pieces)/copies, (room-f.Pieces)/2, room+f.Pieces-f.nextSnapshot))
+		forPieces = max(forPieces, min((room+disk.Newest-2*f.Pieces)/copies, (room-f.Pieces)/2, room+f.Pieces-snapshot))
 	}
-	if f.CompactsBySync && !f.IsReceiving {
+	if isDurable && f.Incoming() == nil {
 		unused += min(disk.Outsized, disk.Margin+2*disk.Segment) // only a sync of a further command frees it for the log's next files
-		forLog = (unused - f.Applied - f.Checkpoint) / copies
+		forLog = (unused - applied - f.Stored.CheckpointBytes) / copies
 		forSmall = forLog // a database may grow by a deletion, and would take the space of the pieces
 	}
 	if f.Pieces > 0 { // a follower takes whatever fits as commands
@@ -99,16 +87,20 @@ func divide(f facts) (p plan) {
 	if lacksInodes(disk) {
 		forLog, forSmall, forPieces, p.isTight = min(forLog, 0), min(forSmall, 0), min(forPieces, 0), true
 	}
-	p.physical, p.reserve = writableBytes(disk, f.grant.IsShared())-f.spent, disk.Reserve
-	p.commands = min(forLog-f.spent, p.physical, f.most)
-	p.small = min(forSmall-f.spent, p.physical, f.most)
-	p.pieces = min(forPieces-f.spent, p.physical+min(f.Staged, max(0, p.physical))) // the staged backup goes with the last piece
-	p.freeable = min(forLog-f.spent+max(0, f.logBytes-disk.Segment)/copies, p.physical) - p.commands
-	p.isShort = p.commands < max(f.wanted, disk.Reserve/4) || forLog < f.Applied
+	p.physical, p.reserve = writableBytes(disk, r.grant.IsShared())-r.spent, disk.Reserve
+	p.commands = min(forLog-r.spent, p.physical, most)
+	p.small = min(forSmall-r.spent, p.physical, most)
+	p.pieces = min(forPieces-r.spent, p.physical+min(f.Staged, max(0, p.physical))) // the staged backup goes with the last piece
+	p.isShort = p.commands < max(r.wanted, disk.Reserve/4) || forLog < applied
 	p.step = max(min(disk.Secured-disk.Reserve, p.commands), disk.Reserve) / 4
-	if f.grant.IsShared() {
-		p.step = min(p.step, f.grant.Step)
+	kept := disk.Log - disk.Recycled - disk.Secured
+	if r.grant.IsShared() {
+		kept, p.step = r.grant.Kept, min(p.step, r.grant.Step)
 	}
+	if canShrink(f.Stored) && r.lacked == 0 {
+		forLog += max(0, kept-disk.Segment) / copies
+	}
+	p.freeable = min(forLog-r.spent, p.physical) - p.commands
 	return p
 }
 

@@ -15,11 +15,21 @@ import (
 
 // Room is what a node knows about its disk, and has done about a lack of space.
 type Room struct {
-	account
+	budget
+	measurement
 	admission admission
 	followers part.Each[statement]
 	refused   refusedWrite
 	pin       pin
+
+	grant     part.Grant
+	compacted proto.Index   // up to where the log on the disk is
+	fullAt    time.Duration // when the disk became full, or the node last found some space
+	lacked    int64         // the size at which the last snapshot failed for lack of space; 0 if it did not
+
+	dropping bool          // the older snapshot is being removed
+	keptFor  proto.Index   // the snapshot that could not be verified, so that older ones stay
+	dropAt   time.Duration // when to try that again
 
 	isLogged bool // a log line has said that the disk is full
 	isOwn    bool // the last heartbeat has said that the others have space
@@ -69,35 +79,46 @@ func (Changed) IsEvent()      {}
 // New returns a room without a limit.
 func New() Room { return Room{admission: admission{granted: math.MaxInt64}} }
 
-// usageOf assumes that a command adds no more to the state than its own size. A witness needs no space for a snapshot.
-func usageOf(f Facts) usage {
-	u := usage{
-		logState: logOf(f.Turn, f.Stored), Applied: f.Stored.SinceSnapshot, Grown: f.Log().Grown(), Snapshot: f.Snapshot().Index,
-		Pieces: f.Pieces, Staged: f.Staged, Checkpoint: f.Stored.CheckpointBytes, CompactsBySync: f.Settings().DurableMachine,
-	}
-	if !f.IsWitness() {
-		u.Growth = u.Applied + f.Log().BytesAfter(f.Applied)
-	}
-	if in := f.Incoming(); in != nil {
-		u.Incoming, u.IsReceiving = max(in.Size(), in.Next()), true
-	}
-	return u
-}
-
-func logOf(t *part.Turn, s part.Stored) logState {
-	return logState{Compacted: t.Log().Compacted().Index, IsSnapshotting: s.IsWriting, CanShrink: s.CouldCompact && !s.MustGrow}
-}
-
 // Pressure returns how short the node is of space.
 func (r *Room) Pressure(t *part.Turn, s part.Stored) part.Pressure {
-	isLong, hasWaited := r.reaches(part.LogLong, t.Log().Compacted().Index), r.isFull && t.Now >= r.fullAt+t.ElectionTimeout()/4
-	return part.Pressure{
-		IsChanging: r.isChanging(), IsTight: r.plan.isTight, IsShort: r.plan.isShort, IsLong: isLong, IsFull: r.isFull, HasWaited: hasWaited,
-		IsScarce:        r.plan.isTight || r.isFull || isLong && r.grant.Kept > r.grant.Unused,
-		EndsNecessities: hasWaited && (r.plan.isTight || r.grant.Kept > r.pin.bytes),
-		ExceedsShare:    r.exceedsShare(logOf(t, s)), SnapshotLacked: r.snapshotLacksSpace(),
-		Spare: r.spareBytes(s.SnapshotBytes), Margin: r.disk.Margin,
+	isLong, hasWaited := r.reaches(t, part.LogLong), r.isFull && t.Now >= r.fullAt+t.ElectionTimeout()/4
+	p := part.Pressure{
+		IsChanging: r.isChanging(), IsTight: r.isTight, IsShort: r.isShort, IsLong: isLong, IsFull: r.isFull, HasWaited: hasWaited,
+		IsScarce:        r.isTight || r.isFull || isLong && r.grant.Kept > r.grant.Unused,
+		EndsNecessities: hasWaited && (r.isTight || r.grant.Kept > r.pin.bytes),
+		ExceedsShare:    r.exceedsShare(t, s), SnapshotLacked: r.lacked > 0,
+		Spare: math.MaxUint64, Margin: r.disk.Margin,
 	}
+	if disk := &r.disk; disk.Total > 0 {
+		p.Spare = uint64(max(0, disk.Free+disk.Log+disk.Newest+disk.Older+disk.Unfinished-2*int64(s.SnapshotBytes))) / 4
+	}
+	return p
+}
+
+// isChanging reports whether space is about to be freed or measured.
+func (r *Room) isChanging() bool { return r.dropping || r.changes > 0 }
+
+// reaches reports whether the log has a level on its host. A compaction that is not written yet outdates that.
+func (r *Room) reaches(t *part.Turn, level part.Level) bool {
+	return r.grant.Level >= level && t.Log().Compacted().Index <= r.compacted
+}
+
+// exceedsShare reports whether the replica must take no further commands until it has compacted its log. One that is writing a
+// snapshot goes further, because a large state takes long. An overdrawn log stays so, because a compaction may free little.
+func (r *Room) exceedsShare(t *part.Turn, s part.Stored) bool {
+	return canShrink(s) && (r.grant.Level == part.LogOverdrawn || r.reaches(t, part.LogFull) && !s.IsWriting || r.isAtCeiling())
+}
+
+// canShrink reports whether a log can have a bound. Any other might wait for ever.
+func canShrink(s part.Stored) bool { return s.CouldCompact && !s.MustGrow }
+
+// FoundSpace records that commands have fitted, or that files are about to be freed.
+func (r *Room) FoundSpace(now time.Duration) { r.fullAt = now }
+
+// SnapshotEnded records the size at which a snapshot has found no space, or 0.
+func (r *Room) SnapshotEnded(lacked int64) {
+	r.lacked = lacked
+	r.FilesChanged()
 }
 
 // Allow limits the steps that follow to what the host leaves. Only a measurement gives space on the volume back.
@@ -114,62 +135,15 @@ func (r *Room) Allow(g *part.Grant, s part.Stored) {
 // AddDemand adds what the entries will take of a host's volume.
 func (r *Room) AddDemand(t *part.Turn, d *part.Demand) {
 	unwritten := t.Log().BytesAfter(t.Log().Durable())
-	d.LacksSpace, d.Space, d.Unwritten, d.Pinned = r.lacks() || r.WriteWaits(), unwritten, unwritten, r.pin.bytes
+	d.LacksSpace, d.Space, d.Unwritten, d.Pinned = r.lacks(), unwritten, unwritten, r.pin.bytes
 	if !t.IsWitness() {
 		d.Space += r.growth + int64(t.Log().Grown()-r.grown) // for the next snapshot
 	}
 }
 
-// NoteMeasured sets the limits of the log, and reports whether the measurement says anything. Relieve follows then.
-func (r *Room) NoteMeasured(f Facts, disk proto.DiskSpace) bool {
-	r.pin.shrink(&r.grant)
-	return r.setLimits(f.Now, disk, usageOf(f))
-}
-
-// Relief is what a measurement calls for.
-type Relief struct {
-	RetriesSnapshot bool          // whatever has made the last one fail may have passed
-	WantsSnapshot   bool          // one that has lacked space would fit now
-	TrimsLog        bool          // as far as the claims allow
-	DropOlderThan   proto.EntryID // see [Jobs]
-}
-
-// Relieve says what the node can do without. It also logs that the disk is full, unless that passes at once, and that it has space again.
-func (r *Room) Relieve(f Facts) (relief Relief) {
-	switch {
-	case r.IsLongFull(f) && !r.isLogged:
-		r.isLogged = true
-		f.Warn("disk is full", "", "%s", r.Describe(f))
-	case !r.isFull && r.isLogged:
-		r.isLogged = false
-		f.Info("disk has space", "", "%s", r.Describe(f))
-		relief.RetriesSnapshot = !r.snapshotLacksSpace() // a state machine on the same volume may have failed too
-	}
-	if r.retrySnapshot() {
-		relief.RetriesSnapshot, relief.WantsSnapshot = true, true
-	}
-	p := r.Pressure(f.Turn, f.Stored)
-	relief.TrimsLog = p.IsTight || p.IsLong || p.ExceedsShare
-	if inUse := f.Snapshot(); inUse.Index > 0 && r.dropOlder(f.Now) { // a durable machine may have files, and use none
-		relief.DropOlderThan = inUse
-	}
-	return relief
-}
-
-// NoteDropped ends the removal of the older snapshots.
-func (r *Room) NoteDropped(t *part.Turn, e OlderDropped) {
-	r.dropping = false
-	r.FilesChanged()
-	if e.Err == nil {
-		t.Info("drop older snapshot", "", "disk space is low, and the snapshot of entry %d is intact", e.Than.Index)
-	} else if r.keepOlder(e.Than.Index, t.Now+4*t.ElectionTimeout()) {
-		t.Warn("keep older snapshot", "", "the snapshot of entry %d cannot replace it: %s", e.Than.Index, proto.ErrorText(e.Err))
-	}
-}
-
 // lacksShare reports whether the host's LogBytes limits the log. After a compaction it does until the next measurement.
 func (r *Room) lacksShare(f Facts) bool {
-	return r.exceededShare || r.isAtCeiling() || r.exceedsShare(logOf(f.Turn, f.Stored))
+	return r.exceededShare || r.isAtCeiling() || r.exceedsShare(f.Turn, f.Stored)
 }
 
 // Describe says in words how much space there is.
@@ -181,7 +155,7 @@ func (r *Room) Describe(f Facts) string {
 	if lacksInodes(disk) {
 		return fmt.Sprintf("%d of %d inodes are free", disk.FreeInodes, disk.Inodes)
 	}
-	text := fmt.Sprintf("%d of %d bytes are free, and the next snapshot may need %d", disk.Free, disk.Total, r.nextSnapshot(usageOf(f)))
+	text := fmt.Sprintf("%d of %d bytes are free, and the next snapshot may need %d", disk.Free, disk.Total, r.nextSnapshot(f))
 	if disk.IsLimited {
 		text += "; the system states more and refuses it, as under a quota of bytes or inodes"
 	}
@@ -190,7 +164,7 @@ func (r *Room) Describe(f Facts) string {
 
 // isFreeing reports whether work is under way that frees space.
 func (r *Room) isFreeing(f Facts) bool {
-	return r.isFull && !r.snapshotLacksSpace() && (r.isChanging() || f.IsFreeing)
+	return r.isFull && r.lacked == 0 && (r.isChanging() || f.IsFreeing)
 }
 
 // IsLongFull reports whether the disk has been full for longer than a passing shortage lasts.
@@ -214,21 +188,6 @@ func (r *Room) Penalty(f Facts) fitness.Penalty {
 	}
 }
 
-// fewLacking is up to how many replicas of a host deal with a lack of disk space as if each were alone.
-const fewLacking = 8
-
-// Measure adds a measurement to the jobs if one is due. The host of a sleeper watches the volume. All replicas of a host may
-// lack space at once, and their measurements must leave the processors to the snapshots that free some.
-func (r *Room) Measure(t *part.Turn, pieces int64, hasView bool, jobs *Jobs) {
-	eager := min(t.HeartbeatInterval()/4*time.Duration(max(fewLacking, r.grant.Lacking))/fewLacking, t.ElectionTimeout()/2)
-	p := pace{Usual: t.ElectionTimeout(), Eager: eager, IsWatched: t.IsAsleep, WriteWaits: r.WriteWaits()}
-	if log := t.Log(); r.isMeasurementDue(t.Now, p) {
-		r.beginMeasurement(t.Now, p, log.BytesAfter(log.Durable()))
-		jobs.Measure, jobs.ReleaseRecycled, jobs.Probe = true, r.plan.isTight, r.bytesToProbe(pieces)
-		jobs.ShrinkLog = r.isExhausted && log.Durable() == log.Last() && !hasView // nothing counts on the space
-	}
-}
-
 // NoteLeaderReport records whether the leader says that the others have space.
 func (r *Room) NoteLeaderReport(othersHaveSpace bool) { r.isOwn = othersHaveSpace }
 
@@ -248,7 +207,9 @@ func (r *Room) Explain(f Facts, s *proto.Status) {
 
 // AddNeed adds what waits for space.
 func (r *Room) AddNeed(n *part.Need) {
-	n.WakeAt(r.deadline(r.WriteWaits()))
+	if !r.measuring && r.lacks() { // no heartbeat comes soon enough
+		n.WakeAt(r.dueAt)
+	}
 	n.IsUnsettled = n.IsUnsettled || r.isFull
 	n.NeedsFollowers = n.NeedsFollowers || r.admission.isBlocked
 }
