@@ -78,8 +78,9 @@ func (r *Room) divide(f Facts, most int64) (p plan) {
 	}
 	if isDurable && f.Incoming() == nil {
 		unused += min(disk.Outsized, disk.Margin+2*disk.Segment) // only a sync of a further command frees it for the log's next files
-		forLog = (unused - applied - f.Stored.CheckpointBytes) / copies
-		forSmall = forLog // a database may grow by a deletion, and would take the space of the pieces
+		need = applied + f.Stored.CheckpointBytes
+		forLog = (unused - need) / copies
+		forSmall = max(forLog, (utmost-disk.Segment/4*3-need)/copies) // a database may grow by a deletion, so the pieces keep a part
 	}
 	if f.Pieces > 0 { // a follower takes whatever fits as commands
 		forLog, forSmall = min(forLog, forPieces), min(forSmall, forPieces)

@@ -274,10 +274,9 @@ func TestClusterFullOfStateTakesDeletions(t *testing.T) {
 	t.Parallel()
 	for _, restarts := range []bool{false, true} {
 		t.Run(fmt.Sprint("restart ", restarts), func(t *testing.T) {
-			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
-				c := startOnVolumes(t, 3, fixture.Options{})
-				c.fillWithState(inMemory)
+			forEachKind(t, []string{inMemory, durable}, func(t *testing.T, kind string) {
+				c := startOnVolumes(t, 3, tables(kind))
+				c.fillWithState(kind)
 				if restarts {
 					c.cutPower(c.IDs...)
 					c.Start(c.IDs...)
@@ -288,6 +287,7 @@ func TestClusterFullOfStateTakesDeletions(t *testing.T) {
 					delete(c.written, fmt.Sprint(key))
 					time.Sleep(heartbeat)
 				}
+				c.storeTables(kind) // only now, as a database that compacts late
 				c.awaitRoom()
 				c.requireServing(c.IDs...)
 			})
