@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica/budget"
 )
 
@@ -28,4 +29,30 @@ func TestElectionsWithCallersLeaveEveryFourthPlaceToOthers(t *testing.T) {
 		holder.Want(false)
 	}
 	require.Equal(t, "1uuu2uuu3uuu", order)
+}
+
+// savingEnv does something in the middle of each turn that begins a write.
+type savingEnv struct {
+	*manualEnv
+	meanwhile func()
+}
+
+func (e savingEnv) Save(batch proto.SaveBatch) {
+	e.meanwhile()
+	e.manualEnv.Save(batch)
+}
+
+func TestEntriesCountForOtherGroupsBeforeTheirTurnEnds(t *testing.T) {
+	leader, follower := newLoneCaller(t), newBusyFollower(t)
+	follower.after(follower.finishAll)
+	for l, add := range map[*loneCaller]func(){leader: leader.propose, follower.loneCaller: func() { follower.receive("z") }} {
+		b := NewBudgets(1<<20, 1<<20)
+		b.LogBytes = 1 << 20
+		var seen int64
+		l.share = newShare(b, b.Account(1), l.env.Wake)
+		l.Replica.env = savingEnv{l.env, func() { seen = b.Account(2).Take(0).All }}
+		l.after(add)
+		require.Positive(t, seen)
+		require.Equal(t, b.Account(2).Take(0).All, seen)
+	}
 }
