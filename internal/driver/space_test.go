@@ -156,3 +156,16 @@ func TestLeaderAppendsNoMoreThanAMajorityHasStated(t *testing.T) {
 	r.drain()
 	require.True(t, small.ended && small.err == nil, "%v", small.err)
 }
+
+// A write that waited for space would keep the follower from voting.
+func TestUnderAQuotaOnlyEntriesThatHaveWaitedCountOnFurtherFiles(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.start("b")
+	disk := volumeWith(512 << 10)
+	disk.IsLimited, disk.Secured = true, rigReserve+4000
+	offer := proto.AppendEntries{Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: proto.MakeEntries(commandOf(2, 3000), commandOf(3, 30_000))}
+	for _, match := range []proto.Index{2, 3} {
+		r.do("b", space.Measured(disk))
+		require.Equal(t, match, r.askAppend("a", "b", offer).Match)
+	}
+}

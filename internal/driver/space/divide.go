@@ -88,10 +88,14 @@ func (r *Room) divide(f Facts, most int64) (p plan) {
 	if lacksInodes(disk) {
 		forLog, forSmall, forPieces, p.isTight = min(forLog, 0), min(forSmall, 0), min(forPieces, 0), true
 	}
-	p.physical, p.reserve = writableBytes(disk, r.grant.IsShared())-r.spent, disk.Reserve
+	writable := writableBytes(disk, r.grant.IsShared()) - r.spent
+	p.physical, p.reserve = writable, disk.Reserve
+	if disk.IsLimited { // a quota may be cut unseen, so only what has waited for this measurement counts on further files
+		p.physical = min(writable, max(disk.Secured-disk.Reserve-r.spent, r.wanted+disk.Reserve/4))
+	}
 	p.commands = min(forLog-r.spent, p.physical, most)
 	p.small = min(forSmall-r.spent, p.physical, most)
-	p.pieces = min(forPieces-r.spent, p.physical+min(f.Staged, max(0, p.physical))) // the staged backup goes with the last piece
+	p.pieces = min(forPieces-r.spent, writable+min(f.Staged, max(0, writable))) // the staged backup goes with the last piece
 	p.isShort = p.commands < max(r.wanted, disk.Reserve/4) || forLog < applied
 	p.step = max(min(disk.Secured-disk.Reserve, p.commands), disk.Reserve) / 4
 	kept := disk.Log - disk.Recycled - disk.Secured
@@ -101,7 +105,7 @@ func (r *Room) divide(f Facts, most int64) (p plan) {
 	if canShrink(f.Stored) && r.lacked == 0 {
 		forLog += max(0, kept-disk.Segment) / copies
 	}
-	p.freeable = min(forLog-r.spent, p.physical) - p.commands
+	p.freeable = min(forLog-r.spent, writable) - p.commands
 	return p
 }
 

@@ -163,8 +163,10 @@ func (j *journal) MeasureSpace(release bool) Room {
 			j.mu.Lock()
 			j.recycled = append(j.recycled, s)
 			j.mu.Unlock()
-			space = j.space()
+		} else {
+			j.probeSoon(release)
 		}
+		space = j.space()
 	}
 	return j.room(space)
 }

@@ -43,3 +43,14 @@ func TestReserveOutlastsAFullVolume(t *testing.T) {
 		require.NoError(t, appendNext(log, int(room.Secured)-200), "after %d entries", entries)
 	}
 }
+
+func TestMeasurementThatIsRefusedASpareShowsTheQuota(t *testing.T) {
+	t.Parallel()
+	log, disk := openOnVolume(t, 1<<30, keepingReserve)
+	require.NoError(t, appendNext(log, firstSegmentBytes/4))
+	log.MeasureSpace(false)
+	require.NoError(t, appendNext(log, firstSegmentBytes/2))
+	used, _ := disk.Used()
+	disk.SetQuota(used)
+	require.Zero(t, log.MeasureSpace(false).Free)
+}

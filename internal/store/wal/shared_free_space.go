@@ -166,7 +166,11 @@ func (s *Shared) SmallestSegment(total int64) int64 {
 // MeasureSpace returns the space of the log, as Log.MeasureSpace does. Secured includes only what entries
 // may use.
 func (s *Shared) MeasureSpace(release bool) Room {
+	isLeaving := s.shrinks.Load() // first, because the measurement may still see the outsized file
 	r := s.journal.MeasureSpace(release)
+	if isLeaving {
+		r.Secured = min(r.Secured, r.Reserve)
+	}
 	if r.IsKnown() {
 		u, _ := s.usage()
 		r.Entries, r.Dead = u.entrySpace(), u.dead

@@ -113,7 +113,7 @@ func (l *Log) MeasureSpace(release bool) Room {
 }
 
 // Shrink has the next Append leave an outsized active segment, if cleaning can then free it. It reports whether there is such
-// a segment, and NeedsCleaning is true then. Room.Secured falls, as with [Log.Shrink]. Any goroutine may call it.
+// a segment, and NeedsCleaning is true then. Room.Secured falls at once. Any goroutine may call it.
 func (s *Shared) Shrink() bool {
 	isOutsized := s.hasOutsized(s.space())
 	s.shrinks.Store(isOutsized)
@@ -125,7 +125,7 @@ func (s *Shared) shrink() error {
 	if !s.shrinks.Load() {
 		return nil
 	}
-	s.shrinks.Store(false)
+	defer s.shrinks.Store(false)
 	space := s.space()
 	if !s.hasOutsized(space) {
 		return nil

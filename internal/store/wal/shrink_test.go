@@ -48,3 +48,14 @@ func TestSharedLeavesNoFileForOneAsLarge(t *testing.T) {
 	}
 	require.Less(t, f.log.MeasureSpace(false).Files, before*3/2)
 }
+
+func TestSharedSecuresNothingInAFileThatItIsAboutToLeave(t *testing.T) {
+	t.Parallel()
+	f := newFiller(t, 0, 1<<30, 0)
+	require.True(t, f.append(entryOf(1, 1, 1<<10)))
+	f.disk.SetCapacity(2 << 20)
+	require.True(t, f.log.Shrink())
+	promised := f.log.MeasureSpace(false).Secured
+	require.NoError(t, f.log.Append(nil))
+	require.LessOrEqual(t, promised, f.log.MeasureSpace(false).Secured)
+}
