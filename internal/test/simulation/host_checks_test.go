@@ -3,6 +3,7 @@ package simulation
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -106,21 +107,44 @@ func (n *node) noteExcess(entries proto.Entries) {
 		n.excessBytes = 0
 	}
 	bytes := entries.Size() + wal.RunOverhead*len(proto.RunsOf(entries))
-	if fillsWitness := n.fillsEmptyWitness(entries); bytes > 0 && (fillsWitness || n.wasBare || entries.First() <= n.bareUpTo || n.hasNothingToCompact() || !hasCommands(entries)) {
+	if bytes > 0 && !n.wasBare && entries.First() > n.bareUpTo && !n.hasNothingToCompact() && hasCommands(entries) {
+		bytes = n.bytesForEmptyWitness(entries)
+	}
+	if bytes > 0 {
 		n.excessBytes, n.excessUpTo = n.excessBytes+int64(bytes), max(n.excessUpTo, proto.LastIndex(entries))
 	}
 }
 
-// fillsEmptyWitness reports whether entries bring a command to a witness that may forget all earlier ones.
-func (n *node) fillsEmptyWitness(entries proto.Entries) (fills bool) {
-	for e := range entries.All() {
-		n.markedFloor = max(n.markedFloor, proto.FloorIn(e))
-		if isCommand(e) {
-			fills = fills || n.isWitness && n.lastCommand <= n.markedFloor
-			n.lastCommand = e.Index
+// bytesForEmptyWitness returns the size of the batches that reach a witness when it may forget all earlier commands.
+func (n *node) bytesForEmptyWitness(entries proto.Entries) (bytes int) {
+	if !n.isWitness {
+		return 0
+	}
+	floor, last := n.driver.Compacted().Index, proto.Index(0)
+	for i := entries.First() - 1; i > max(floor, last); i-- {
+		stored, err := n.readUncorrupted(i, i)
+		if err != nil {
+			return 0
+		}
+		for e := range stored.All() {
+			floor = max(floor, proto.FloorIn(e))
+			if isCommand(e) {
+				last = e.Index
+			}
 		}
 	}
-	return fills
+	for _, run := range proto.RunsOf(entries) {
+		for e := range proto.EntriesFrom(proto.EntriesUpTo(entries, run.Last()), run.First, math.MaxInt).All() {
+			floor = max(floor, proto.FloorIn(e))
+			if isCommand(e) && last <= floor {
+				bytes += len(run.Body) + wal.RunOverhead
+			}
+			if isCommand(e) {
+				last = run.Last()
+			}
+		}
+	}
+	return bytes
 }
 
 // hasNothingToCompact reports whether all committed entries are compacted, or all that a sync can cover.

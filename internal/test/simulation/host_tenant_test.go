@@ -32,8 +32,6 @@ type tenancy struct {
 	excessUpTo  proto.Index
 	wasBare     bool        // it had nothing to compact after its last turn
 	bareUpTo    proto.Index // the last entry that it has taken after such a turn, and may write later
-	lastCommand proto.Index // that it has written
-	markedFloor proto.Index // the highest in the marks that it has written
 	pinned      int64
 	pinnedBy    *replica.Replica
 
