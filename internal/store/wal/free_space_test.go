@@ -49,7 +49,7 @@ func TestMeasurementThatIsRefusedASpareShowsTheQuota(t *testing.T) {
 	log, disk := openOnVolume(t, 1<<30, keepingReserve)
 	require.NoError(t, appendNext(log, firstSegmentBytes/4))
 	log.MeasureSpace(false)
-	require.NoError(t, appendNext(log, firstSegmentBytes/2))
+	require.NoError(t, appendNext(log, firstSegmentBytes/3))
 	used, _ := disk.Used()
 	disk.SetQuota(used)
 	require.Zero(t, log.MeasureSpace(false).Free)
