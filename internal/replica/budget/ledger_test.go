@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/driver/part"
@@ -26,7 +27,7 @@ func TestTurnsAtTheSameInstantShareLogBytes(t *testing.T) {
 	for key := range uint64(groups) {
 		turns.Go(func() {
 			bytes := min(write, l.Account(key).Take(write).Bytes)
-			require.Positive(t, bytes, "a short log always has room")
+			assert.Positive(t, bytes, "a short log always has room")
 			taken.Add(bytes)
 		})
 	}
