@@ -52,6 +52,10 @@ func (m *hostMachine) adopt(random *rand.Rand) {
 	m.adopted = source
 	n.host, n.disk, n.hasKnownGroup, m.replicas = m, m.disk, n.last > 0, append(m.replicas, n)
 	m.start()
+	if m.shared != nil { // a node has no LogBytes
+		n.excessBytes, _ = m.shared.Log().LiveBytes(uint64(n.group))
+		n.excessUpTo = n.last
+	}
 }
 
 // putAll copies the files of a node's directory into a directory of a disk.
