@@ -111,8 +111,9 @@ func (a *applier) syncFirstCommands(applied proto.Entries) {
 	}
 	var synced state.Synced // the next sync reports a lasting error
 	a.awaitsFirstSync = false
-	if u == nil {
-		synced.HasCommands = a.persist(last, false).HasCommands // no compaction may rest on it, see [applier.persistRestore]
+	if u == nil { // without a checkpoint, see [applier.persistRestore]
+		index, err := a.sync()
+		synced.HasCommands = err == nil && index > 0
 	} else {
 		u.hasCommands, synced = true, a.persistRestore(u, last)
 	}

@@ -209,6 +209,23 @@ func (s *simulation) graceOfFlood(doneBefore int) time.Duration {
 	return s.grant(backlog, s.floodDone > doneBefore, time.Duration(s.floodDone-doneBefore)*floodCommandTime)
 }
 
+// graceOfLag lets a majority go on getting the committed entries that it lacked, if it has got 50 for each election timeout.
+func (s *simulation) graceOfLag(before proto.Index) time.Duration {
+	return s.grant(backlog, before >= s.lagOfMajority()+50*10, 10*electionTimeout)
+}
+
+// lagOfMajority returns how many committed entries the best majority of the members that are not kept away lacks.
+func (s *simulation) lagOfMajority() proto.Index {
+	has := s.members.committed.QuorumValue(func(id proto.NodeID) uint64 {
+		i := slices.IndexFunc(s.nodes, func(n *node) bool { return n.id == id && !n.keptAway })
+		if i < 0 {
+			return 0
+		}
+		return uint64(s.nodes[i].last)
+	})
+	return s.committed() - min(s.committed(), proto.Index(has))
+}
+
 // graceOfRate lets a member that lags get the state and the whole log at SnapshotRate, and then its vote.
 func (s *simulation) graceOfRate() time.Duration {
 	const bytesPerEntry = 200 // at most, with the configurations of many members

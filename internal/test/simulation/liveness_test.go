@@ -89,11 +89,11 @@ func (s *simulation) awaitFreshCommand(stop func() bool) (fresh string, err erro
 	if !s.hasBegun() {
 		limit = 2 * recoveryTime // for the founding
 	}
-	for flooded := s.floodDone; !s.await(limit, stop, isDone, s.graceOfRestart, s.graceOfAddresses, s.graceOfDamage, s.graceOfFullWitness); {
-		if limit = s.graceOfFlood(flooded); limit == 0 {
+	for flooded, lag := s.floodDone, s.lagOfMajority(); !s.await(limit, stop, isDone, s.graceOfRestart, s.graceOfAddresses, s.graceOfDamage, s.graceOfFullWitness); {
+		if limit = s.graceOfFlood(flooded) + s.graceOfLag(lag); limit == 0 {
 			return "", fmt.Errorf("liveness: no fresh command was done in time: %s", s)
 		}
-		flooded = s.floodDone
+		flooded, lag = s.floodDone, s.lagOfMajority()
 	}
 	s.world.Count("fresh commands done")
 	return fresh, nil

@@ -54,7 +54,7 @@ func (n *node) retain(from proto.Index, done func(error)) {
 		return
 	}
 	epoch, isWitness, disk := n.epoch, n.isWitness, n.driver.Settings().Incarnation
-	n.retainingIn, n.legacyOf(disk).isSettled, n.legacyOf(disk).isFollowed = epoch, true, false
+	n.retainingIn, n.legacyOf(disk).isSettled = epoch, true
 	n.world.Log(sim.Line{Kind: "ask to retain", Node: n.number, Peer: -1, Text: fmt.Sprint(n.name, "from entry ", from)})
 	if was := n.promised(); from == 0 || was == 0 {
 		n.retainedFrom = 0
@@ -70,7 +70,7 @@ func (n *node) retain(from proto.Index, done func(error)) {
 		n.checkServed(isWitness, "a request to retain", err)
 		switch {
 		case err == nil:
-			n.retainedFrom, n.leastAsked, n.retainedBy = from, from, disk
+			n.retainedFrom, n.leastAsked, n.retainedBy, n.legacyOf(disk).isFollowed = from, from, disk, false
 			if n.driver != nil && n.epoch == epoch && n.rescuedIn != epoch { // the rescue of an earlier process explains no later loss
 				n.rescuedUpTo = 0
 			}
@@ -155,7 +155,7 @@ func (n *node) noteLegacy(incarnation uint64, from proto.Index) {
 func (n *node) checkLegacy() {
 	l := n.legacies[n.durable.Incarnation]
 	if l != nil && l.isFollowed && n.retainedFrom > 0 {
-		if n.retainedFrom = slices.Max(l.from); slices.Contains(l.from, 0) {
+		if n.retainedFrom = max(n.retainedFrom, slices.Max(l.from)); slices.Contains(l.from, 0) {
 			n.retainedFrom = 0
 		}
 	}

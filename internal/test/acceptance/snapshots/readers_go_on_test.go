@@ -187,3 +187,21 @@ func TestCleanStopRecordsTheRepeatsBeforeItsCheckpoint(t *testing.T) {
 		require.NotEmpty(t, learned.Retention.Repeats)
 	})
 }
+
+// The node syncs these commands unasked. Its log has been compacted, and no file has the sessions before them.
+func TestReaderGoesOnAfterACrashBehindTheFirstCommands(t *testing.T) {
+	fixture.PlainOnly(t, "a failed write stands for the crash")
+	inFeedCluster(t, 2, fixture.DurableMachines(func(c *raft.Config) { c.TrailingEntries = 1 }), func(t *testing.T, c *fixture.Cluster) {
+		c.MakeLeader("b")
+		c.MakeLeader("a")
+		addBehindSnapshot(c, "c")
+		from := c.Status("c").FirstIndex
+		require.NoError(t, c.Node("c").RetainLog(t.Context(), from))
+		proposeTwice(c, 3)
+		c.AwaitEqual()
+		c.Members["c"].Disk.FailNext(1)
+		c.Restart("c")
+		c.AwaitEqual()
+		requireFeed(c, "c", from, 3)
+	})
+}
