@@ -297,7 +297,7 @@ func beginAtSnapshot(ctx context.Context, c *core.Core, snapshots *store.Snapsho
 	switch covered := applied >= first-1 && v.Configuration.Index <= v.Last; { // a later one is that of a deferred snapshot
 	case err != nil && !(covered && errors.As(err, &damage)):
 		return 0, fmt.Errorf("raft: node %s cannot use its snapshots, and its log starts at entry %d: %w", id, first, err)
-	case newest != nil && found.LastCommand > v.Last && !isRepaired: // it has been restored
+	case newest != nil && mayHaveRestored(c, newest, found.LastCommand, isRepaired):
 		return size, c.Install(0, *newest)
 	case newest != nil:
 		return size, c.InstallAtStart(*newest)
@@ -314,6 +314,16 @@ func beginAtSnapshot(ctx context.Context, c *core.Core, snapshots *store.Snapsho
 		return 0, fmt.Errorf("raft: node %s has no snapshot of entry %d, and its log starts after that entry: "+
 			"its state machine would miss the earlier entries: %w", id, first-1, lackOfSnapshot(snapshots))
 	}
+}
+
+// mayHaveRestored reports whether a state with this last command may come from a snapshot that had not replaced the log yet. That log
+// must not stay, because the start commits it up to there. An entry that is committed, or of the snapshot's term, agrees with both.
+// The state of a repaired node may be ahead of its log anyway, and commits nothing then.
+func mayHaveRestored(c *core.Core, s *proto.SnapshotMetadata, command proto.Index, isRepaired bool) bool {
+	if command > c.Log().Last() {
+		return !isRepaired
+	}
+	return command > c.Commit() && !c.Log().Matches(command, s.Term)
 }
 
 // lackOfSnapshot returns the damage that leaves a node without a snapshot.

@@ -2,6 +2,7 @@ package snapshots_test
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -204,6 +205,46 @@ func TestRetainedEntriesArriveAfterACrashThatLeftOnlyTheSnapshot(t *testing.T) {
 		c.Kill("d")
 		c.Start("d")
 		requireRetained(c, "d", from)
+	})
+}
+
+// The index of a restored state says nothing about the entries that the old log has there.
+//
+// Scenario Y3.
+func TestRestoredStateCommitsNothingOfTheLogThatItsSnapshotReplaces(t *testing.T) {
+	fixture.PlainOnly(t, "the snapshots of a host stall together with its log")
+	inFeedCluster(t, 3, fixture.DurableMachines(inSmallPieces), func(t *testing.T, c *fixture.Cluster) {
+		require.NoError(t, c.Node("a").RetainLog(t.Context(), c.Propose("a", "first").Index))
+		c.AwaitEqual()
+		c.Network.Isolate("a")
+		for range unread {
+			c.ProposeLater(t.Context(), "a", "never committed")
+		}
+		leader := c.LeaderOf("b", "c")
+		c.ProposeMany(leader, 0, 5)
+		time.Sleep(2 * electionTimeout)
+		c.TakeSnapshot(leader)
+		require.Greater(t, c.Status("a").LastIndex, c.Status(leader).LastIndex)
+
+		disk := c.Disk("a")
+		var stall sync.Once
+		c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+			if _, isChunk := message.(*raft.InstallSnapshot); isChunk {
+				stall.Do(disk.Stall)
+			}
+			return raft.Verdict{}
+		})
+		c.Network.Heal()
+		c.Eventually(convergeTime, "the restore", func() bool { return len(c.Applied("a")) == len(c.Applied(leader)) })
+		synctest.Wait()
+		c.Kill("a")
+		c.Network.Isolate("a")
+		c.Start("a")
+		seen, _ := readFeed(c, "a", c.Status("a").RetainedFrom)
+		require.NotContains(t, seen, "never committed")
+		c.Network.Heal()
+		c.Propose(leader, "later")
+		c.AwaitEqual()
 	})
 }
 
