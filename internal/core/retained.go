@@ -34,9 +34,10 @@ func (c *Core) inheritRetention(from proto.Index) bool {
 	return true
 }
 
-// followRetention has an inherited retention rise and end with that of the leader, because no caller may ever ask this node.
+// followRetention has an inherited retention rise and end with that of the leader, because no caller may ever ask this node. A witness has
+// no readers, and leads only until a data member can.
 func (c *Core) followRetention(from proto.Index) {
-	if r := &c.learned.Retention; !c.inheritRetention(from) && r.IsInherited && (from == 0 || from > r.From) {
+	if r := &c.learned.Retention; !c.inheritRetention(from) && r.IsInherited && (from > r.From || from == 0 && c.leader != c.configuration.Witness()) {
 		r.From, r.IsInherited = from, from > 0
 		c.NoteChange()
 	}

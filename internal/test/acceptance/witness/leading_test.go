@@ -34,6 +34,20 @@ func TestWitnessHandsOverTheEntriesThatOnlyItHas(t *testing.T) {
 	})
 }
 
+// A witness retains nothing, so it says nothing about the readers of its group.
+//
+// Scenario X1.
+func TestWitnessThatLeadsEndsNoInheritedRetention(t *testing.T) {
+	inCluster(t, 1, fixture.Options{}, func(t *testing.T, c *cluster) {
+		require.NoError(t, c.Node("a").RetainLog(t.Context(), 1))
+		c.AddVoters("b")
+		require.EqualValues(t, 1, c.Status("b").RetainedFrom)
+		c.leaveNewestOnWitness(64)
+		require.Equal(t, raft.NodeID("b"), c.Leader())
+		require.EqualValues(t, 1, c.Status("b").RetainedFrom)
+	})
+}
+
 // Scenario X1.
 func TestCallersSeeNoLeaderWhileTheWitnessLeads(t *testing.T) {
 	inCluster(t, 2, configured(fixture.ForwardingAll), func(t *testing.T, c *cluster) {
