@@ -82,8 +82,9 @@ func (c *Core) sendEntries(now time.Duration, p *Progress, entries proto.Entries
 		PrevLogIndex: p.next - 1, PrevLogTerm: prevTerm, Entries: entries,
 		LeaderCommit: c.commitIndex, LeaderAddress: c.settings.Address,
 	}
-	c.sendWithin(c.ackTimeout(p, entries.Size()), p.id, message)
 	last := p.next - 1 + proto.Index(entries.Len())
+	proto.ForFollowerIn(message).IsAwaited = last < c.commitIndex && c.commitIndex < c.log.Last() && c.configuration.Votes(p.id) && !c.majorityIsAhead(now, p)
+	c.sendWithin(c.ackTimeout(p, entries.Size()), p.id, message)
 	p.inflight = Enqueue(p.inflight, inflightAppend{p.next - 1, last, entries.Size(), now})
 	p.bytes += entries.Size()
 	p.sentCommit = min(c.commitIndex, last)
@@ -167,7 +168,7 @@ func (c *Core) handleAppendEntries(now time.Duration, r *proto.AppendEntries, re
 		c.rejectAppend(r, respond, proto.EntryID{Index: index, Term: term})
 		return
 	}
-	c.followRetention(*proto.RetainedFromIn(r))
+	c.followRetention(proto.ForFollowerIn(r).RetainedFrom)
 	if fresh := c.FreshEntries(r); len(proto.RunsOf(fresh)) > 0 {
 		if err := c.appendFresh(r.From, fresh); err != nil {
 			c.replyError(respond, err)
@@ -176,7 +177,7 @@ func (c *Core) handleAppendEntries(now time.Duration, r *proto.AppendEntries, re
 	}
 	last := r.PrevLogIndex + proto.Index(r.Entries.Len())
 	c.commitTo(min(r.LeaderCommit, last))
-	c.followDeferred(now)
+	c.followDeferred(now, proto.ForFollowerIn(r).IsAwaited)
 	c.reply(respond, &proto.AppendResponse{Term: c.currentTerm, Success: true, Match: last, Incarnation: c.settings.Incarnation}, c.promised(last))
 }
 

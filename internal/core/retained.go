@@ -64,9 +64,9 @@ func (c *Core) InstallAtStart(s proto.SnapshotMetadata) error {
 	return c.install(0, s, c.log.Compacted())
 }
 
-// followDeferred ends the deferral once the log has reached the snapshot.
-func (c *Core) followDeferred(now time.Duration) {
-	if s := c.deferred; s != nil && (c.log.Matches(s.Index, s.Term) || s.Index <= c.commitIndex) {
+// followDeferred ends the deferral once the log has reached the snapshot, or commits wait for this node.
+func (c *Core) followDeferred(now time.Duration, isAwaited bool) {
+	if s := c.deferred; s != nil && (isAwaited || c.log.Matches(s.Index, s.Term) || s.Index <= c.commitIndex) {
 		c.endDeferral(now)
 	}
 }

@@ -14,7 +14,7 @@ import (
 func (t *Tenant) Configuration() (c proto.Configuration) {
 	s, last := t.host.stored(t.Group)
 	for _, entry := range s.Configurations {
-		if entry.Index <= last && !s.Removed {
+		if (entry.Index <= last || c.Index == 0 && last > 0) && !s.Removed { // that of a deferred snapshot is ahead of the log
 			c, _ = proto.DecodeConfiguration(entry.Index, entry.Data) // the start of the replica reports an error
 		}
 	}

@@ -118,9 +118,8 @@ func TestChecksumsWithFieldsOfALaterRelease(t *testing.T) {
 		Entries: Entries{[]EntryRun{randomRun(rand.New(rand.NewPCG(3, 4)), 1, 8, 3, 20_000)}}}
 	message, err := sent.AppendBinary(nil)
 	require.NoError(t, err)
-	require.Equal(t, byte(0x9e), message[0], "an array of fourteen")
-	message[0]++
-	message = wire.AppendString(message, "more in the message")
+	require.Equal(t, byte(0x9f), message[0], "an array of fifteen")
+	message = wire.AppendString(append(wire.AppendArrayLen(nil, 16), message[1:]...), "more in the message")
 
 	body := wire.AppendArrayLen(make([]byte, 0, 1<<20), 4)
 	body = append(wire.AppendUint(wire.AppendUint(body, frameKind), 1), message...)

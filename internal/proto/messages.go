@@ -351,7 +351,7 @@ type AppendEntries struct {
 	LeaderCommit  Index
 	LeaderAddress string
 
-	retainedFrom Index
+	forFollower ForFollower
 }
 
 func (m *AppendEntries) fields(c *codec) {
@@ -364,7 +364,8 @@ func (m *AppendEntries) fields(c *codec) {
 	c.address(&m.LeaderAddress)
 	c.headerTail(&m.Header)
 	c.optionalFields()
-	number(c, &m.retainedFrom)
+	number(c, &m.forFollower.RetainedFrom)
+	c.flag(&m.forFollower.IsAwaited)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].

@@ -81,7 +81,7 @@ func hiddenFields(v reflect.Value) (fields []reflect.Value) {
 	var pointers []any
 	switch m := v.Addr().Interface().(type) {
 	case *AppendEntries:
-		pointers = []any{RetainedFromIn(m)}
+		pointers = []any{&ForFollowerIn(m).RetainedFrom, &ForFollowerIn(m).IsAwaited}
 	case *InstallSnapshot:
 		r := RetainedIn(m)
 		pointers = []any{&r.Base.Index, &r.Base.Term, &r.From, &r.Lost, &r.KnownUpTo, &r.Repeats, &r.Idle.After.Index, &r.Idle.After.Term, &r.Idle.Last}

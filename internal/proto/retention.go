@@ -24,8 +24,14 @@ type Retained struct {
 // RetainedIn returns that part of a chunk, which is not public.
 func RetainedIn(m *InstallSnapshot) *Retained { return &m.retained }
 
-// RetainedFromIn returns the index from which a leader retains its entries, or 0. That is not public either.
-func RetainedFromIn(m *AppendEntries) *Index { return &m.retainedFrom }
+// ForFollower is what a leader says about retained entries whenever it sends entries.
+type ForFollower struct {
+	RetainedFrom Index // its own index, or 0
+	IsAwaited    bool  // the follower lags, and commits wait for it
+}
+
+// ForFollowerIn returns that part of a message, which is not public either.
+func ForFollowerIn(m *AppendEntries) *ForFollower { return &m.forFollower }
 
 // IdleEntries are entries without a command, so that no reader misses them. The zero value has none.
 type IdleEntries struct {

@@ -20,7 +20,7 @@ type offer struct {
 func (f *Feed) Offer(t *part.Turn, r *core.Request) {
 	switch m := r.Message.(type) {
 	case *proto.AppendEntries:
-		*proto.RetainedFromIn(m) = t.RetainedFrom()
+		proto.ForFollowerIn(m).RetainedFrom = t.RetainedFrom()
 	case *proto.InstallSnapshot:
 		// A full follower gets a snapshot in place of the log. The log before an accepted state leads to another.
 		p, base := t.Follower(r.To), max(t.Log().Compacted().Index, core.BootstrapIndex)

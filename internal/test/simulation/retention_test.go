@@ -130,6 +130,9 @@ func (n *node) noteCandidate(m *proto.VoteRequest) {
 
 // noteEntries records what a leader retains when it sends entries to the node. One that is lost promises nothing.
 func (n *node) noteEntries(leader *node, m *proto.AppendEntries) {
+	if proto.ForFollowerIn(m).IsAwaited { // its snapshot does not wait for its entries any longer
+		n.unoffered = max(n.unoffered, slices.Max(append([]proto.Index{n.deferredTo}, n.offered...)))
+	}
 	if l := n.legacyOf(m.Disk); !l.isSettled || l.isFollowed {
 		n.noteLegacy(m.Disk, leader.keptForReaders())
 	}
