@@ -7,6 +7,7 @@ import (
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica/budget"
+	"github.com/raft/raft/internal/store/wal"
 )
 
 func TestElectionsWithCallersLeaveEveryFourthPlaceToOthers(t *testing.T) {
@@ -52,7 +53,7 @@ func TestEntriesCountForOtherGroupsBeforeTheirTurnEnds(t *testing.T) {
 		l.share = newShare(b, b.Account(1), l.env.Wake)
 		l.Replica.env = savingEnv{l.env, func() { seen = b.Account(2).Take(0).All }}
 		l.after(add)
-		require.Positive(t, seen)
+		require.Greater(t, seen, int64(wal.RunOverhead), "as much as the entry will count once it is written")
 		require.Equal(t, b.Account(2).Take(0).All, seen)
 	}
 }

@@ -25,7 +25,7 @@ func (r *Replica) limitSpace(d *driver.Driver, disk proto.DiskSpace) {
 // takeSpace returns how many bytes of batches a turn may dequeue. On a host it first takes the room for them, and for a
 // leader's entries. The inbox is locked, so that nothing is added to either.
 func (r *Replica) takeSpace() int {
-	most, bytes := r.driver.DiskSpace(), 0
+	most, bytes, runs := r.driver.DiskSpace(), 0, 0
 	if r.share == nil {
 		return most
 	}
@@ -33,14 +33,14 @@ func (r *Replica) takeSpace() int {
 		if b.LogBytes() > most-bytes {
 			break
 		}
-		bytes += b.LogBytes()
+		bytes, runs = bytes+b.LogBytes(), runs+1
 	}
 	for _, e := range r.Inbox.requests {
 		if m, ok := e.Request.(*proto.AppendEntries); ok {
-			bytes += int(space.LogBytes(m.Entries))
+			bytes, runs = bytes+int(space.LogBytes(m.Entries)), runs+len(proto.RunsOf(m.Entries))
 		}
 	}
-	r.share.allow(r.driver, int64(bytes))
+	r.share.allow(r.driver, int64(bytes+runs*space.SharedRunBytes))
 	return min(most, r.driver.DiskSpace())
 }
 

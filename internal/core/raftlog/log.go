@@ -353,7 +353,10 @@ func (l *View) CheckInvariants(must func(ok bool, format string, args ...any)) {
 const RunOverhead = 96
 
 // BytesAfter returns how much of the disk the entries in memory take that follow an index.
-func (l *View) BytesAfter(index proto.Index) (bytes int64) {
+func (l *View) BytesAfter(index proto.Index) int64 { return l.CostAfter(index, RunOverhead) }
+
+// CostAfter is BytesAfter for a log that counts another overhead.
+func (l *View) CostAfter(index proto.Index, runOverhead int) (bytes int64) {
 	if index >= l.end {
 		return 0
 	}
@@ -361,7 +364,7 @@ func (l *View) BytesAfter(index proto.Index) (bytes int64) {
 		if r.Last() <= index {
 			break
 		}
-		bytes += int64(len(r.Body) + RunOverhead)
+		bytes += int64(len(r.Body) + runOverhead)
 	}
 	return bytes
 }

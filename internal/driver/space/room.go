@@ -8,6 +8,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/raft/raft/internal/core/raftlog"
 	"github.com/raft/raft/internal/driver/fitness"
 	"github.com/raft/raft/internal/driver/part"
 	proto "github.com/raft/raft/internal/proto"
@@ -132,10 +133,14 @@ func (r *Room) Allow(g *part.Grant, s part.Stored) {
 	*granted = min(*granted, r.BelowCeiling())
 }
 
+// SharedRunBytes is how much more a run counts against LogBytes than it takes on a disk.
+const SharedRunBytes = 256 - raftlog.RunOverhead
+
 // AddDemand adds what the entries will take of a host's volume.
 func (r *Room) AddDemand(t *part.Turn, d *part.Demand) {
-	unwritten := t.Log().BytesAfter(t.Log().Durable())
-	d.LacksSpace, d.Space, d.Unwritten, d.Pinned = r.lacks(), unwritten, unwritten, r.pin.bytes
+	log := t.Log()
+	d.LacksSpace, d.Pinned = r.lacks(), r.pin.bytes
+	d.Space, d.Unwritten = log.BytesAfter(log.Durable()), log.CostAfter(log.Durable(), raftlog.RunOverhead+SharedRunBytes)
 	if !t.IsWitness() {
 		d.Space += r.growth + int64(t.Log().Grown()-r.grown) // for the next snapshot
 	}

@@ -198,6 +198,9 @@ func (n *node) releaseDisk() {
 		n.runJobs()
 	}
 	n.isInterrupted = !n.replica.Release()
+	if c := n.driver; c != nil && n.settings.durable && (c.Last() != n.last || c.Term() != n.durable.Term || c.VotedFor() != n.durable.VotedFor) {
+		n.lastWriteUnknown = true // a clean stop may write what is left, to save the replies of sessions
+	}
 	if own, isOwn := n.storage.(*store.DiskStorage); isOwn {
 		_ = own.Close()
 	}

@@ -1,6 +1,7 @@
 package snapshots_test
 
 import (
+	"path/filepath"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -188,20 +189,14 @@ func TestCleanStopRecordsTheRepeatsBeforeItsCheckpoint(t *testing.T) {
 	})
 }
 
-// The node syncs these commands unasked. Its log has been compacted, and no file has the sessions before them.
-func TestReaderGoesOnAfterACrashBehindTheFirstCommands(t *testing.T) {
-	fixture.PlainOnly(t, "a failed write stands for the crash")
-	inFeedCluster(t, 2, fixture.DurableMachines(func(c *raft.Config) { c.TrailingEntries = 1 }), func(t *testing.T, c *fixture.Cluster) {
-		c.MakeLeader("b")
-		c.MakeLeader("a")
-		addBehindSnapshot(c, "c")
-		from := c.Status("c").FirstIndex
-		require.NoError(t, c.Node("c").RetainLog(t.Context(), from))
+// The node syncs these unasked, before it has recorded their repeats. A checkpoint would hide the sessions that tell those after a crash.
+func TestFirstCommandsGetNoCheckpoint(t *testing.T) {
+	fixture.PlainOnly(t, "it looks into the directory of a node")
+	inFeedCluster(t, 1, fixture.Databases(fixture.Directories(t), 1), func(t *testing.T, c *fixture.Cluster) {
+		checkpoint := filepath.Join(c.Config("a").DataDir, "snapshots", "checkpoint")
 		proposeTwice(c, 3)
-		c.AwaitEqual()
-		c.Members["c"].Disk.FailNext(1)
-		c.Restart("c")
-		c.AwaitEqual()
-		requireFeed(c, "c", from, 3)
+		require.NoFileExists(t, checkpoint)
+		c.TakeSnapshot("a")
+		require.FileExists(t, checkpoint)
 	})
 }
