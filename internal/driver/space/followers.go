@@ -2,6 +2,7 @@ package space
 
 import (
 	"math"
+	"slices"
 
 	"github.com/raft/raft/internal/driver/part"
 )
@@ -39,7 +40,7 @@ func (r *Room) Spend(t *part.Turn, bytes int64) {
 // onMajority returns how many bytes of commands a majority in contact takes. A full follower takes only small ones, and
 // only if it has all committed entries.
 func (r *Room) onMajority(t *part.Turn, areSmall bool) int64 {
-	if !t.Leads() {
+	if !slices.ContainsFunc(t.Followers, func(p *part.Follower) bool { return p.IsFull || r.followers.Of(p).isLimited }) {
 		return math.MaxInt64
 	}
 	const absent, full = 0, 1
