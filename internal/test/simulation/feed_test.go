@@ -169,7 +169,7 @@ func (n *node) checkPiece(from proto.Index, piece replica.Piece, err error) prot
 		return proto.LastIndex(piece.Entries) + 1
 	case errors.Is(err, proto.ErrCompacted):
 		if n.checkGap(from, err); n.random.IntN(2) == 0 { // as after a backup
-			return max(from, n.driver.Compacted().Index, n.skippedTo) + 1
+			return max(from, n.lastCompacted(), n.skippedTo) + 1
 		}
 	case !n.mayFailReader(err):
 		n.judge.Failf("documented errors", "a reader on %s ends with %v", n.id, err)
@@ -221,16 +221,26 @@ func (n *node) missesNothing(first, last proto.Index) bool {
 	return last-first < restoreGap/2 && len(n.oracle.Before(uint64(last+1))) == len(n.oracle.Before(uint64(first)))
 }
 
+// lastCompacted returns up to where the node has compacted its log, even if it has stopped.
+func (n *node) lastCompacted() proto.Index {
+	if n.driver == nil {
+		return n.compacted
+	}
+	return n.driver.Compacted().Index
+}
+
 // checkGap requires a reason for ErrCompacted. The entry is gone, or this process has not applied it, and it was not retained.
 func (n *node) checkGap(from proto.Index, err error) {
-	n.checkRetention()
-	if n.promised() > 0 && n.driver.Status(n.clock.Now()).RetentionLost && n.excusesLostRetention() { // there was no room to record the repeats
-		n.retainedFrom = 0
+	if n.driver != nil { // a reader may get its answer after the node has stopped
+		n.checkRetention()
+		if n.promised() > 0 && n.driver.Status(n.clock.Now()).RetentionLost && n.excusesLostRetention() { // there was no room to record the repeats
+			n.retainedFrom = 0
+		}
 	}
 	switch promised := n.promised(); {
 	case promised > 0 && from >= promised:
 		n.judge.Failf("retained entries can be read", "%s retains from %d on, and refuses entry %d: %v", n.id, promised, from, err)
-	case from <= n.driver.Compacted().Index:
+	case from <= n.lastCompacted():
 		n.world.Count("readers that met a compaction")
 	case from <= n.skippedTo:
 		n.world.Count("readers that met sessions from before a restart")
