@@ -145,6 +145,9 @@ type Leadership struct {
 
 // Answered reports the response to a request that is not an AppendEntries, or why there is none.
 func (r *Replica) Answered(sent core.Request, response proto.PeerResponse, err error) {
+	if proto.AsksForIncarnation(sent.Message) && r.Routes.Address(sent.To) != sent.Address { // either address may have answered
+		response, err = nil, proto.ErrAddressChanged
+	}
 	if call, _ := sent.Message.(*proto.ForwardRequest); err == nil && call != nil && call.Kind == proto.ForwardProbe {
 		r.Routes.NoteHeard(sent.To, sent.Address)
 	} else {
