@@ -91,16 +91,21 @@ func (f *addressFeed) send(peers map[proto.NodeID]string) {
 	f.books <- addressBook{peers, f.seen}
 }
 
-// delivered returns a channel that is closed once the transport has what was sent so far, or nil if nothing was.
-func (f *addressFeed) delivered() <-chan struct{} {
+// undelivered returns a channel that is closed once the transport has what was sent so far, or nil if it has all.
+func (f *addressFeed) undelivered() <-chan struct{} {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.seen
+	select {
+	case <-f.seen:
+		return nil
+	default:
+		return f.seen
+	}
 }
 
 // await returns once that channel is closed, or ctx has ended.
 func (f *addressFeed) await(ctx context.Context) {
-	if delivered := f.delivered(); delivered != nil {
+	if delivered := f.undelivered(); delivered != nil {
 		select {
 		case <-delivered:
 		case <-ctx.Done():

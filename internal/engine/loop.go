@@ -171,7 +171,7 @@ func (l *loop) UpdatePeers(peers map[proto.NodeID]string) { l.home.addresses().s
 
 // NamePeers has only the requests of the same turn wait for that.
 func (l *loop) NamePeers(peers map[proto.NodeID]proto.Candidates) {
-	l.newBook = l.home.addresses().delivered()
+	l.newBook = l.home.addresses().undelivered()
 	l.forgetSenders(peers)
 }
 

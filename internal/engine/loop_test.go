@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -100,4 +101,60 @@ func TestTransportThatReturnsNothingIsAnError(t *testing.T) {
 		return lost == 1 && unanswered == 2
 	}, 5*time.Second, time.Millisecond)
 	l.shutDown(nil)
+}
+
+// slowTransport takes addresses and answers votes only when a test receives from it.
+type slowTransport struct {
+	transport.Client
+	updates chan string // the address of b
+	votes   chan struct{}
+}
+
+func (s slowTransport) UpdatePeers(peers map[proto.NodeID]string) { s.updates <- peers["b"] }
+
+func (s slowTransport) CallVote(context.Context, proto.NodeID, *proto.VoteRequest) (*proto.VoteResponse, error) {
+	s.votes <- struct{}{}
+	return &proto.VoteResponse{Incarnation: 7}, nil
+}
+
+// The incarnation in an answer is taken to be at the address of the question. The table may turn to another one at any time.
+func TestQuestionForAnIncarnationCountsOnlyForTheAddressThatItReaches(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		slow := slowTransport{newClient(), make(chan string), make(chan struct{})}
+		l := newStoppedLoop(t, slow)
+		r := l.node.Replica
+		moveTo := func(address string) { r.Routes.Name(map[proto.NodeID]proto.Candidates{"b": {First: address}}) }
+		ask := func() {
+			l.newBook = nil // as in each turn
+			question := proto.NewIdentify(proto.Header{From: "a", To: "b", Disk: proto.WhichIncarnation}, 1, "address")
+			l.Send(core.Request{To: "b", Address: r.Routes.Address("b"), Message: question, Timeout: time.Hour})
+			synctest.Wait()
+		}
+		answer := func() *core.ResponseReceived {
+			<-slow.votes
+			synctest.Wait()
+			events := r.Probe().TakeEvents()
+			require.Len(t, events, 1)
+			return events[0].(*core.ResponseReceived)
+		}
+
+		moveTo("second")
+		ask()
+		select {
+		case <-slow.votes:
+			require.Fail(t, "the question went to the old address")
+		default:
+		}
+		require.Equal(t, "second", <-slow.updates)
+		first := answer()
+		require.NoError(t, first.Err)
+		require.Equal(t, "second", first.Address)
+
+		ask()
+		moveTo("third")
+		require.Equal(t, "third", <-slow.updates)
+		require.ErrorIs(t, answer().Err, proto.ErrAddressChanged)
+		l.shutDown(nil)
+		require.NoError(t, l.home.stopListening(t.Context(), nil))
+	})
 }

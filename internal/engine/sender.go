@@ -105,9 +105,11 @@ func (s *sender) replica() *replica.Replica { return s.loop.replica }
 
 // start makes the transport's call for a request without waiting, and passes the answer to done.
 func (s *sender) start(message proto.PeerRequest, timeout time.Duration, done proto.Responder) {
+	if proto.AsksForIncarnation(message) { // its answer counts for the table's address, which may have changed between two turns
+		s.loop.newBook = s.loop.home.addresses().undelivered()
+	}
 	_, isVote := message.(*proto.VoteRequest)
-	awaitsAddress := isVote && s.loop.newBook != nil // the question for an incarnation must not reach the old one
-	if !awaitsAddress && s.loop.node.transport.Start(s.peer, message, timeout, done) {
+	if awaitsAddress := isVote && s.loop.newBook != nil; !awaitsAddress && s.loop.node.transport.Start(s.peer, message, timeout, done) {
 		return
 	}
 	if _, isHeartbeat := message.(*proto.Heartbeat); isHeartbeat || isVote {

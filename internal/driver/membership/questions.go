@@ -167,7 +167,7 @@ func incarnationIn(e *core.ResponseReceived) (incarnation, error) {
 func (m *Members) Answered(f Facts, question proto.Index, e *core.ResponseReceived) {
 	all := slices.Concat(m.queries, m.slotQueries)
 	i := slices.IndexFunc(all, func(q *query) bool { return q.number == question })
-	if i < 0 {
+	if i < 0 || errors.Is(e.Err, proto.ErrAddressChanged) { // it is asked again
 		return
 	}
 	q := all[i]
