@@ -31,7 +31,7 @@ func TestLeaderStopsAtTheCeilingOfItsHostsLogs(t *testing.T) {
 	r.propose("a", "something to compact")
 	r.drain()
 	d, before := r.node("a").driver, r.core("a").Log().Last()
-	d.Allow(logAllowance(3500))
+	d.Allow(logAllowance(4000))
 	for range 5 {
 		r.propose("a", strings.Repeat("x", 1000))
 	}

@@ -66,12 +66,15 @@ func (b *budget) Pieces() int64 {
 	return max(0, b.pieces)
 }
 
-// BelowCeiling returns how many bytes of commands the log of a host still takes.
+// SharedRunBytes is how much more a run counts against LogBytes than it takes on a disk.
+const SharedRunBytes = 256 - raftlog.RunOverhead
+
+// BelowCeiling returns how many bytes the next run in the log of a host may take on the disk.
 func (b *budget) BelowCeiling() int64 {
 	if !b.isBound || b.isExempt {
 		return math.MaxInt64
 	}
-	return max(0, b.onHost)
+	return max(0, b.onHost-SharedRunBytes)
 }
 
 func (b *budget) isAtCeiling() bool { return b.BelowCeiling() < max(1, b.wanted) }
@@ -84,11 +87,11 @@ func (b *budget) forSmall() int64 {
 	return min(max(0, b.small), b.BelowCeiling())
 }
 
-// spend records that the log has grown.
-func (b *budget) spend(bytes int64) {
+// spend records that the log has grown by some runs.
+func (b *budget) spend(bytes, runs int64) {
 	if b.isLimited {
 		b.shrink(bytes)
-		b.spent, b.onHost, b.wanted = b.spent+bytes, b.onHost-bytes, 0
+		b.spent, b.onHost, b.wanted = b.spent+bytes, b.onHost-bytes-runs*SharedRunBytes, 0
 	}
 }
 
@@ -101,7 +104,7 @@ func (b *budget) shrink(bytes int64) {
 // limitCatchUp ends a follower's exemption from the ceiling after one committed entry, because it can compact that.
 func (b *budget) limitCatchUp(entries proto.Entries, leaderCommit proto.Index) {
 	if b.isExempt && b.isBound && entries.Len() > 0 && entries.First() <= leaderCommit {
-		first := LogBytes(proto.EntriesUpTo(entries, entries.First())) + entryOverhead
+		first := LogBytes(proto.EntriesUpTo(entries, entries.First())) + entryOverhead + SharedRunBytes
 		b.isExempt, b.onHost = false, max(b.onHost, first)
 	}
 }
@@ -113,27 +116,28 @@ func (b *budget) take(entries proto.Entries, leaderCommit proto.Index) proto.Ent
 	if !b.isLimited || len(proto.RunsOf(entries)) == 0 {
 		return entries
 	}
-	limit := min(b.physical, max(max(0, b.commands)+b.overdraft, b.small), b.BelowCeiling())
-	if bytes := LogBytes(entries); bytes <= limit {
-		b.spend(bytes)
+	limit := min(b.physical, max(max(0, b.commands)+b.overdraft, b.small))
+	ceilingAfter := func(runs int64) int64 { return b.BelowCeiling() - runs*SharedRunBytes }
+	if bytes, runs := LogBytes(entries), int64(len(proto.RunsOf(entries))); bytes <= min(limit, ceilingAfter(runs-1)) {
+		b.spend(bytes, runs)
 		return entries
 	}
-	var bytes int64
+	var bytes, runs int64 // as if each entry were one
 	for e := range entries.All() {
-		size, most := int64(len(e.Data)+entryOverhead+raftlog.RunOverhead), limit
+		size, most := int64(len(e.Data)+entryOverhead+raftlog.RunOverhead), min(limit, ceilingAfter(runs))
 		if e.Kind == proto.EntryNoop || proto.IsConfiguration(e.Kind) {
 			most = b.physical + b.reserve/2
 		} else if e.Kind == proto.EntryRestorePiece {
-			most = max(limit, min(b.pieces, b.BelowCeiling()))
+			most = min(max(limit, b.pieces), ceilingAfter(runs))
 		}
 		if bytes+size > most {
-			b.spend(bytes)
+			b.spend(bytes, runs)
 			b.wanted, b.wantsPiece = size, e.Kind == proto.EntryRestorePiece
 			return proto.EntriesUpTo(entries, e.Index-1)
 		}
-		bytes += size
+		bytes, runs = bytes+size, runs+1
 	}
-	b.spend(bytes)
+	b.spend(bytes, runs)
 	return entries
 }
 

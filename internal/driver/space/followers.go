@@ -27,9 +27,9 @@ func (r *Room) NoteFollowerReport(t *part.Turn, p *part.Follower, room uint64) {
 	}
 }
 
-// Spend records that the log of a leader has grown.
+// Spend records that the log of a leader has grown by a run.
 func (r *Room) Spend(t *part.Turn, bytes int64) {
-	r.spend(bytes)
+	r.spend(bytes, 1)
 	for _, p := range t.Followers {
 		if s := r.followers.Of(p); s.isLimited {
 			s.left -= bytes

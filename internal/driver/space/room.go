@@ -133,9 +133,6 @@ func (r *Room) Allow(g *part.Grant, s part.Stored) {
 	*granted = min(*granted, r.BelowCeiling())
 }
 
-// SharedRunBytes is how much more a run counts against LogBytes than it takes on a disk.
-const SharedRunBytes = 256 - raftlog.RunOverhead
-
 // AddDemand adds what the entries will take of a host's volume.
 func (r *Room) AddDemand(t *part.Turn, d *part.Demand) {
 	log := t.Log()

@@ -100,3 +100,32 @@ func TestStatusAndErrorsSayThatTheLogsAreFull(t *testing.T) {
 		require.EqualValues(t, 2, troubled[0].Group)
 	})
 }
+
+// Each write is a run of its own, which counts for many times its bytes, and one message has hundreds of them.
+func TestCatchingUpOnSmallWritesKeepsToLogBytes(t *testing.T) {
+	t.Parallel()
+	const limit = 1 << 20
+	o := options{
+		configure: func(c *raft.HostConfig) {
+			if c.ID == "c" {
+				c.LogBytes = limit
+			}
+		},
+		open: func(_ raft.NodeID, _ raft.GroupID, c *raft.Config, _ *recorder) (raft.StateMachine, error) {
+			c.SnapshotEntries = 1 << 20
+			return new(fixture.Counter), nil
+		},
+	}
+	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
+		f.found(1)
+		leader := f.makeLeader(1, "a")
+		f.stop("c")
+		f.write(1, 5000, []byte("tiny"))
+		f.start("c")
+		f.slowDisk("c", 5*time.Millisecond)
+		for began := time.Now(); f.node("c", 1).Status().AppliedIndex < leader.Status().CommitIndex; time.Sleep(time.Millisecond) {
+			require.LessOrEqual(t, f.host("c").Status().LogBytes, int64(limit))
+			require.Less(t, time.Since(began), convergeTime)
+		}
+	})
+}
