@@ -83,7 +83,7 @@ func (d *Driver) memberFacts() membership.Facts {
 
 func (d *Driver) standingFacts(at time.Duration) standing.Facts {
 	t := &d.turn
-	return standing.Facts{Turn: t, At: at, LastPulse: d.sleep.LastPulse(t), NewLeader: d.peers.NewLeader(), HasListened: d.hasListened()}
+	return standing.Facts{Turn: t, At: at, LastPulse: d.sleep.LastPulse(t), NewLeader: d.peers.NewLeader(), Holders: d.holders(), HasListened: d.hasListened()}
 }
 
 func (d *Driver) holders() []proto.NodeID {

@@ -145,8 +145,12 @@ func (p *joinCluster) nextToAsk(m *StepContext, contacts []proto.NodeID) proto.N
 	return p.initialMembers.next(contacts)
 }
 
-// contacts returns the other members, and a leader that the log does not name.
+// contacts returns the other members, and a leader that the log does not name. That one may have left, so a node that has lost
+// its log also asks the hosts of its group. Only a cluster that lists it grants such a request.
 func (p *joinCluster) contacts(m *StepContext) (ids []proto.NodeID) {
+	if p.request.KeepsRole && m.Configuration.Index == 0 {
+		ids = part.Without(m.Holders, m.NewLeader)
+	}
 	for _, member := range m.Configuration.Members {
 		ids = append(ids, member.ID)
 	}

@@ -380,7 +380,7 @@ func (r *Replica) askPeer(ctx context.Context, a procedure.AskPeer, report func(
 	if a.Address != "" {
 		r.Routes.Name(map[proto.NodeID]proto.Candidates{peer: {First: a.Address}})
 	}
-	address := r.Routes.Address(peer)
+	address := r.Routes.Begin(peer)
 	r.env.Call(ctx, a, func(response *proto.ForwardResponse, err error) {
 		switch {
 		case response != nil && response.Code == proto.CodeWrongCluster:

@@ -185,6 +185,18 @@ func (t *Table) Address(id proto.NodeID) string {
 	return ""
 }
 
+// errUnanswered stands for the result of a call that is under way.
+var errUnanswered = errors.New("no answer yet")
+
+// Begin is Address for a call that may take many election timeouts. If it fails, and no other has succeeded meanwhile, that was a whole trial.
+func (t *Table) Begin(id proto.NodeID) string {
+	address := t.Address(id)
+	if t.holds(id, func(p *peer) bool { return len(p.line) > 1 && p.failure == nil }) {
+		t.NoteResult(id, address, errUnanswered)
+	}
+	return address
+}
+
 // IsSought reports whether there are several addresses to try for a peer. Its return may then be noticed late.
 func (t *Table) IsSought(id proto.NodeID) bool {
 	return t.holds(id, func(p *peer) bool { return len(p.line) > 1 })

@@ -66,6 +66,20 @@ func TestCandidatesAreTriedInTurnAndANewOneNext(t *testing.T) {
 	}
 }
 
+func TestOneLongCallIsAWholeTrial(t *testing.T) {
+	p := newProcess(route.Settings{})
+	p.replica(proto.Candidates{First: "old", Stated: "new"})
+	call := func(meanwhile func()) string {
+		at := p.Begin("b")
+		meanwhile()
+		p.now += 10 * electionTimeout
+		p.NoteResult("b", at, errSilent)
+		return p.published
+	}
+	require.Equal(t, "new", call(func() {}))
+	require.Equal(t, "new", call(func() { p.NoteResult("b", "new", nil) }))
+}
+
 func TestOnlyFailuresAtTheAddressInUseCount(t *testing.T) {
 	p := newProcess(route.Settings{})
 	p.replica(proto.Candidates{First: "old", Stated: "new"})

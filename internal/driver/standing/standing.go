@@ -34,6 +34,7 @@ type Facts struct {
 	At          time.Duration
 	LastPulse   time.Duration // when a sleeping follower has last heard its leader's host, or 0
 	NewLeader   proto.NodeID
+	Holders     []proto.NodeID
 	HasListened bool // see [core.Conditions]
 }
 
@@ -78,8 +79,9 @@ type MembershipView struct {
 	MayBeCopy          bool // see [core.State.ClaimedName]
 	HasCommittedInTerm bool
 	Committed          proto.Configuration
-	LedSince           proto.Index  // the earliest configuration in which it has had a leader since its start; 0 if none
-	NewLeader          proto.NodeID // a leader that the log does not name; empty if none is known
+	LedSince           proto.Index    // the earliest configuration in which it has had a leader since its start; 0 if none
+	NewLeader          proto.NodeID   // a leader that the log does not name; empty if none is known
+	Holders            []proto.NodeID // the other hosts that serve its group, while it has no leader
 	Removals           core.Removals
 	FirstName          string // see [proto.Learned]
 
@@ -99,7 +101,7 @@ func (s *Standing) View(f Facts) MembershipView {
 		Follows:        f.HasLeaderContact() && f.At < max(f.LeaderHeardAt(), f.LastPulse)+f.ElectionTimeout(),
 		WithholdsState: f.WithholdsState(), MayBeCopy: f.ClaimedName() != "",
 		HasCommittedInTerm: f.CommittedInTerm(), Committed: f.ConfigurationAt(f.Commit()),
-		LedSince: s.ledSince, NewLeader: f.NewLeader, Removals: f.Removals(), FirstName: f.Learned().FirstName,
+		LedSince: s.ledSince, NewLeader: f.NewLeader, Holders: f.Holders, Removals: f.Removals(), FirstName: f.Learned().FirstName,
 		HasCampaigned: f.VotedFor() == f.ID(), Received: uint64(f.Log().Last()), Survivors: s.survivors(f.Turn),
 	}
 	v.IsCurrent, v.IsLeaving = f.Leads() || v.Follows && s.IsCurrent(f.Turn), v.Follows && f.HasBelonged() && !v.Counts

@@ -109,6 +109,33 @@ func TestWipedHostIsNotReadyBeforeItVotes(t *testing.T) {
 	})
 }
 
+// The only member that its replica has heard of leaves the group, before it can say that the replica is no member either.
+func TestWipedHostGetsReadyAfterItsGroupHasMovedOn(t *testing.T) {
+	t.Parallel()
+	var admits atomic.Bool
+	admitLater := func(c *raft.HostConfig) {
+		c.Admit = func(context.Context, raft.JoinRequest) error {
+			if !admits.Load() {
+				return raft.ErrNotAccepted
+			}
+			return nil
+		}
+	}
+	inBubble(t, 3, options{configure: admitLater}, func(t *testing.T, f *fleet) {
+		f.sleepOn("b", f.found(2))
+		f.wipe("c")
+		f.eventually("its replica", func() bool { return f.has("c", 1) })
+		f.network.Isolate("c")
+		require.NoError(t, f.leading(1).RemoveMember(f.context(), "c"))
+		require.NoError(t, f.leading(1).RemoveMember(f.context(), "b"))
+		f.remove("b", 1)
+		admits.Store(true)
+		f.network.Heal()
+		f.awaitReady("c")
+		require.Equal(t, "a:voter ", f.roles(1))
+	})
+}
+
 // The group is younger than the host, and the replica gets no answer when it asks for the repair.
 func TestReplicaThatHasGivenUpItsVoteIsNotJoining(t *testing.T) {
 	t.Parallel()
