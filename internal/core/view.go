@@ -28,13 +28,18 @@ type View struct {
 
 // View returns what other layers may know of the core.
 func (c *State) View() (v View) {
+	c.Show(&v)
+	return v
+}
+
+// Show is View without a copy, for each turn.
+func (c *State) Show(v *View) {
 	v.Role, v.Term, v.Leader, v.LeaderIncarnation = c.role, c.currentTerm, c.leader, c.leaderIncarnation
 	v.Header = c.Header(c.leader, c.leaderIncarnation)
 	v.Configuration = c.configuration
 	v.Reconfigured, v.Saving, v.KeepsSessions = c.reconfigured, c.isWriting, c.learned.KeepsSessions
 	v.First, v.Last, v.Durable, v.Commit = c.log.FirstKept(), c.log.Last(), c.log.Durable(), c.commitIndex
 	v.Terms, v.Snapshot = c.log.Terms(), c.snapshot.Index
-	return v
 }
 
 // ExplainElection says why a node that does not lead has no leader, if so.

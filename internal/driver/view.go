@@ -31,8 +31,14 @@ type View struct {
 
 // View returns what other layers may know of the driver.
 func (d *Driver) View() (v View) {
+	d.Show(&v)
+	return v
+}
+
+// Show is View without a copy, for each turn. v must be zero.
+func (d *Driver) Show(v *View) {
 	t := &d.turn
-	v.View = t.View()
+	t.Show(&v.View)
 	v.LeaderAddress, v.WatchedTerm, v.CommonKind = t.ServingAddress(), t.WatchedTerm(), membership.CommonKind(t)
 	v.IsAsleep, v.Applied, v.Applying, v.WritingSnapshot = t.IsAsleep, t.Applied, d.state.IsApplying(), d.state.IsWriting()
 	v.Damage, v.SessionNames = d.damage.ToRepair(), t.SessionNames()
@@ -45,7 +51,6 @@ func (d *Driver) View() (v View) {
 	if v.Leader != t.ServingLeader() {
 		v.Role, v.Leader, v.WatchedTerm = shownRole(t), "", 0
 	}
-	return v
 }
 
 // shownRole returns the role that callers see.

@@ -58,7 +58,8 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 	var w driver.Work
 	in.advance(d, now, &w)
 	d.AbandonIfDiverged(r.applier.claimAll, &w)
-	v := d.View()
+	var v driver.View
+	d.Show(&v)
 	if v.WritingSnapshot {
 		d.NoteProgress(r.snapshots.WrittenBytes())
 	}

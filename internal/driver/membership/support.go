@@ -118,14 +118,13 @@ func (m *Members) reconcileSessionNames(t *part.Turn) {
 			allKnow, oneLacks = false, oneLacks || p.LastKind > 0
 		}
 	}
-	next := t.Configuration()
-	switch {
-	case next.TaggedFrom == 0 && allKnow:
-		next.TaggedFrom = t.Log().Last() + 1
-	case next.TaggedFrom > 0 && oneLacks:
-		next.TaggedFrom = 0
-	default:
+	if isTagged := t.Configuration().TaggedFrom > 0; isTagged && !oneLacks || !isTagged && !allKnow {
 		return
+	}
+	next := t.Configuration()
+	next.TaggedFrom = 0
+	if allKnow {
+		next.TaggedFrom = t.Log().Last() + 1
 	}
 	if m.decided.Next == nil && next.SessionNames().CanTag(t.Term()) && t.CheckMayChange(0) == nil {
 		m.propose(next)
