@@ -83,7 +83,7 @@ func (c *Core) sendEntries(now time.Duration, p *Progress, entries proto.Entries
 		LeaderCommit: c.commitIndex, LeaderAddress: c.settings.Address,
 	}
 	last := p.next - 1 + proto.Index(entries.Len())
-	proto.ForFollowerIn(message).IsAwaited = last < c.commitIndex && c.commitIndex < c.log.Last() && c.configuration.Votes(p.id) && !c.majorityIsAhead(now, p)
+	proto.ForFollowerIn(message).IsAwaited = c.conditions.CommitsWait && last < c.commitIndex && c.configuration.Votes(p.id)
 	c.sendWithin(c.ackTimeout(p, entries.Size()), p.id, message)
 	p.inflight = Enqueue(p.inflight, inflightAppend{p.next - 1, last, entries.Size(), now})
 	p.bytes += entries.Size()
@@ -178,7 +178,8 @@ func (c *Core) handleAppendEntries(now time.Duration, r *proto.AppendEntries, re
 	last := r.PrevLogIndex + proto.Index(r.Entries.Len())
 	c.commitTo(min(r.LeaderCommit, last))
 	c.followDeferred(now, proto.ForFollowerIn(r).IsAwaited)
-	c.reply(respond, &proto.AppendResponse{Term: c.currentTerm, Success: true, Match: last, Incarnation: c.settings.Incarnation}, c.promised(last))
+	match := max(last, c.log.Compacted().Index) // those are committed, so the leader has them too (§3.6.3), and need not send them
+	c.reply(respond, &proto.AppendResponse{Term: c.currentTerm, Success: true, Match: match, Incarnation: c.settings.Incarnation}, c.promised(match))
 }
 
 // isOfOtherBootstrap reports whether the sender's log and this one begin with different attempts to bootstrap the cluster.

@@ -150,7 +150,7 @@ func (c *State) waitsForRate(now time.Duration, p *Progress) bool {
 	return now < c.due(p) && c.majorityIsAhead(now, p)
 }
 
-// majorityIsAhead reports whether a majority in contact has more of the log than a follower. In
+// majorityIsAhead reports whether a majority in contact commits, and has more of the log than a follower. In
 // that case a slow follower delays no commit.
 func (c *State) majorityIsAhead(now time.Duration, follower *Progress) bool {
 	matched := c.QuorumValue(uint64(c.log.Durable()), func(p *Progress) uint64 {
@@ -159,7 +159,7 @@ func (c *State) majorityIsAhead(now time.Duration, follower *Progress) bool {
 		}
 		return 0
 	})
-	return proto.Index(matched) > follower.match
+	return proto.Index(matched) > follower.match && !c.conditions.CommitsWait
 }
 
 // windowHasRoom reports whether one more message may be sent to a follower.

@@ -222,7 +222,7 @@ func (d *Driver) finishSteps() {
 	d.prepareCore()
 	w.ImmediateEffects = d.core.Finish(t.Now)
 	if t.Leads() {
-		d.pace.ScheduleNotice(t)
+		d.pace.Finish(t)
 	}
 	if w.Campaigns {
 		d.leading.TakeSlot(t)

@@ -43,12 +43,13 @@ func (d *Driver) append(bytes int, proposal core.Event) {
 type beforeStep struct {
 	wasLeader bool
 	commit    proto.Index
+	deferred  *proto.SnapshotMetadata
 	summary   *core.Summary // if verify is set
 }
 
 func (d *Driver) beginStep() beforeStep {
 	d.prepareCore()
-	before := beforeStep{wasLeader: d.turn.Leads(), commit: d.core.Commit()}
+	before := beforeStep{wasLeader: d.turn.Leads(), commit: d.core.Commit(), deferred: d.core.Deferred()}
 	if d.verify {
 		before.summary = new(d.core.Summary())
 	}
@@ -68,6 +69,9 @@ func (d *Driver) endStep(before beforeStep) {
 	if d.verify {
 		d.core.CheckInvariants()
 		core.CheckStep(*before.summary, d.core)
+	}
+	if before.deferred != nil && t.Deferred() == nil {
+		d.recordRetention(d.feed.NoteUndeferred(t, before.deferred))
 	}
 	d.followWitness()
 	d.leading.NoteLeader(t)

@@ -72,9 +72,7 @@ func (d *Driver) advanceRetention() {
 		}
 	}
 	if t.Deferred() != nil && feed.EndsDeferral(t, d.room.Pressure(t, d.state.Stored(t))) {
-		was := feed.BeforeSnapshot(t)
 		d.step(core.DeferralEnded{})
-		d.recordRetention(d.feed.NoteSnapshot(t, was, proto.Retained{}, nil))
 	}
 }
 

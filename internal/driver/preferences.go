@@ -32,9 +32,9 @@ func (d *Driver) setConditions() {
 		p := t.Follower(h.To())
 		c.HoldsHandover = p != nil && p.MayHaveRestarted // its next answer says whether it can serve
 	}
-	c.HoldsJointPhase = len(t.Followers) > 0 && t.Configuration().IsJoint() && membership.HoldsJointPhase(d.memberFacts())
+	c.HoldsJointPhase = len(t.Followers) > 0 && len(t.Configuration().Outgoing) > 0 && membership.HoldsJointPhase(d.memberFacts())
 	c.AlignsHeartbeats = t.Host.Links != nil // the leaders of a host share their writes to a socket
-	c.AnnouncedCommit = d.pace.Announced()
+	c.AnnouncedCommit, c.CommitsWait = d.pace.Announced(), d.pace.CommitsWait(t)
 	c.MaxTransfers, c.CatchUpRate = math.MaxInt, cmp.Or(t.Allowance.SnapshotRate, d.settings.SnapshotRate)
 	if t.IsHosted {
 		c.MaxTransfers = int(proto.BoolToUint(t.Allowance.MaySend))

@@ -39,23 +39,18 @@ func (f *Feed) Offer(t *part.Turn, r *core.Request) {
 }
 
 // Before is what NoteSnapshot needs to know of the time before a step.
-type Before struct {
-	compacted, last proto.Index
-	deferred        *proto.SnapshotMetadata
-}
+type Before struct{ compacted, last proto.Index }
 
-// BeforeSnapshot is called before a step in which a leader's snapshot may replace the log.
-func BeforeSnapshot(t *part.Turn) Before {
-	return Before{t.Log().Compacted().Index, t.Log().Last(), t.Deferred()}
-}
+// BeforeSnapshot is called before a step that has a chunk.
+func BeforeSnapshot(t *part.Turn) Before { return Before{t.Log().Compacted().Index, t.Log().Last()} }
 
-// NoteSnapshot follows that step, which had a chunk with an offer, and may have completed a snapshot. If it has replaced the log, the
+// NoteSnapshot follows that step, whose chunk had an offer, and may have completed a snapshot. If it has replaced the log, the
 // result is a record, as that of NextRetention.
 func (f *Feed) NoteSnapshot(t *part.Turn, was Before, offered proto.Retained, complete *proto.SnapshotMetadata) *proto.Retention {
 	if offered.KnownUpTo > 0 && (t.Incoming() != nil || t.Deferred() != nil) {
 		f.offer = offer{offered.Base.Index, Resume(offered.Retention)}
 	}
-	m, base, own := cmp.Or(complete, was.deferred), t.Log().Compacted().Index, t.Learned().Retention
+	m, base, own := cmp.Or(complete, t.Deferred()), t.Log().Compacted().Index, t.Learned().Retention
 	switch {
 	case m == nil || base == was.compacted:
 		return nil
@@ -64,14 +59,26 @@ func (f *Feed) NoteSnapshot(t *part.Turn, was Before, offered proto.Retained, co
 			f.repeats.Adopt(&f.offer.Repeats, m.Index)
 		}
 	default:
-		told := proto.ForReadersIn(m)
-		f.idle = proto.IdleEntries{After: cmp.Or(told.IdleAfter, m.EntryID), Last: m.Index}
-		if own.From == 0 && was.last <= core.BootstrapIndex && told.RetainedFrom <= f.lastMissed(t) { // its author has retained what this new member lacks
+		f.idle = idleIn(m)
+		if told := proto.ForReadersIn(m); own.From == 0 && was.last <= core.BootstrapIndex && told.RetainedFrom <= f.lastMissed(t) { // its author has retained what this new member lacks
 			own.From, own.IsInherited = told.RetainedFrom, told.RetainedFrom > 0
 		}
 	}
 	f.offer = offer{}
 	return f.record(t, own)
+}
+
+// NoteUndeferred follows any step that has ended the deferral of a snapshot, and returns a record if that has replaced the log.
+func (f *Feed) NoteUndeferred(t *part.Turn, m *proto.SnapshotMetadata) *proto.Retention {
+	if t.Log().Compacted().Index != m.Index {
+		return nil
+	}
+	f.idle = idleIn(m)
+	return f.record(t, t.Learned().Retention)
+}
+
+func idleIn(m *proto.SnapshotMetadata) proto.IdleEntries {
+	return proto.IdleEntries{After: cmp.Or(proto.ForReadersIn(m).IdleAfter, m.EntryID), Last: m.Index}
 }
 
 // EndsDeferral reports whether a follower is to do without the entries before its snapshot.

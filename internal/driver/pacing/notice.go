@@ -14,6 +14,7 @@ type Pace struct {
 	notice    notice
 	spare     spareBatch
 	followers part.Each[follower]
+	stalledAt time.Duration // from then on commits count as waiting; 0: all entries are committed
 }
 
 type follower struct {
@@ -62,7 +63,7 @@ func (p *Pace) NoteAppended(t *part.Turn) {
 // followers to apply the entries before it advances the clock. The followers that are not spare are a majority, with this leader.
 func (p *Pace) NoteCommit(t *part.Turn) {
 	n := &p.notice
-	n.committedAt, n.isBusy = t.Now, n.isBusy && t.Now > n.commandAt
+	n.committedAt, n.isBusy, p.stalledAt = t.Now, n.isBusy && t.Now > n.commandAt, 0
 	for _, f := range t.Followers {
 		p.followers.Of(f).isSpare = t.Allowance.IsBusy && f.Match() < t.Commit()
 	}
@@ -94,8 +95,14 @@ func (p *Pace) Tick(t *part.Turn) {
 	}
 }
 
-// ScheduleNotice ends a leader's batch of steps. It lets the next one send the commit index, or withholds it.
-func (p *Pace) ScheduleNotice(t *part.Turn) {
+// CommitsWait returns [core.Conditions.CommitsWait]. Contact shows nothing about that: a follower answers while its disk hangs.
+func (p *Pace) CommitsWait(t *part.Turn) bool { return p.stalledAt > 0 && t.Now >= p.stalledAt }
+
+// Finish ends a leader's batch of steps. It lets the next one send the commit index, or withholds it.
+func (p *Pace) Finish(t *part.Turn) {
+	if p.stalledAt == 0 && t.Commit() < t.Log().Last() {
+		p.stalledAt = t.Now + t.ElectionTimeout()
+	}
 	switch n := &p.notice; {
 	case n.index == t.Commit():
 	case !n.isBusy || n.index < t.Configuration().Index || t.Handover() != nil:

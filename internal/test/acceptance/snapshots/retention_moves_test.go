@@ -109,29 +109,6 @@ func TestLeaderKeepsWhatOnlyItsFollowerStillRetains(t *testing.T) {
 	})
 }
 
-func TestCommandsDoNotWaitForRetainedEntries(t *testing.T) {
-	inFeedCluster(t, 3, fixture.Options{Configure: inSmallPieces}, func(t *testing.T, c *fixture.Cluster) {
-		c.Stop("c")
-		time.Sleep(2 * electionTimeout)
-		from := retainForSlowReader(c)
-		c.Network.Isolate("c")
-		c.Start("c")
-		require.NoError(t, c.Node("c").RetainLog(t.Context(), from))
-		c.Network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
-			m, isAppend := message.(*raft.AppendEntries)
-			isHeld := isAppend && to == "c" && m.PrevLogIndex > from && m.PrevLogIndex < from+unread && m.Entries.Len() > 0
-			return raft.Verdict{Drop: isHeld && !proto.ForFollowerIn(m).IsAwaited || isHeld && m.PrevLogIndex > from+5}
-		})
-		c.Network.Heal()
-		c.Eventually(convergeTime, "its snapshot", func() bool { return c.Status("c").SnapshotIndex > from })
-		c.Propose("a", "without c")
-		require.Less(t, c.Status("c").LastIndex, c.Status("c").SnapshotIndex)
-		c.Kill("b")
-		c.Propose("a", "with c")
-		require.True(t, c.Status("c").RetentionLost)
-	})
-}
-
 // A program need not call RetainLog on a member that never takes over.
 //
 // Scenario Y3.
