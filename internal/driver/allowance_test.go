@@ -44,6 +44,23 @@ func TestLeaderStopsAtTheCeilingOfItsHostsLogs(t *testing.T) {
 	require.True(t, o.ended && o.err == nil, "after another group has compacted: %v", o.err)
 }
 
+func TestFollowerCountsEachRunOfAMessageAgainstTheCeiling(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.start("b")
+	r.measure(512<<10, "b")
+	r.askAppend("a", "b", proto.AppendEntries{Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: proto.MakeEntries(commandOf(2, 1)), LeaderCommit: 2})
+	r.drain()
+	r.node("b").driver.Allow(logAllowance(1500))
+	var runs []proto.EntryRun
+	for index := proto.Index(3); index < 13; index++ {
+		runs = append(runs, proto.RunsOf(proto.MakeEntries(commandOf(index, 1)))...)
+	}
+	r.askAppend("a", "b", proto.AppendEntries{Term: 2, PrevLogIndex: 2, PrevLogTerm: 2, Entries: proto.EntriesOfRuns(runs[:3]), LeaderCommit: 2})
+	response := r.askAppend("a", "b", proto.AppendEntries{Term: 2, PrevLogIndex: 5, PrevLogTerm: 2, Entries: proto.EntriesOfRuns(runs[3:]), LeaderCommit: 2})
+	require.True(t, response.Success && response.DiskFull)
+	require.EqualValues(t, 2+1500/256, response.Match)
+}
+
 // It would otherwise wait for ever, or take a whole backlog.
 func TestFollowerWithNothingToCompactPassesTheCeilingByOneCommittedEntry(t *testing.T) {
 	r := newRig(t, "a b c")

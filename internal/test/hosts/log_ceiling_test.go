@@ -123,9 +123,9 @@ func TestCatchingUpOnSmallWritesKeepsToLogBytes(t *testing.T) {
 		f.write(1, 5000, []byte("tiny"))
 		f.start("c")
 		f.slowDisk("c", 5*time.Millisecond)
-		for began := time.Now(); f.node("c", 1).Status().AppliedIndex < leader.Status().CommitIndex; time.Sleep(time.Millisecond) {
+		for began := time.Now(); time.Since(began) < 4*electionTimeout; time.Sleep(2 * time.Millisecond) {
 			require.LessOrEqual(t, f.host("c").Status().LogBytes, int64(limit))
-			require.Less(t, time.Since(began), convergeTime)
 		}
+		require.Equal(t, leader.Status().CommitIndex, f.node("c", 1).Status().AppliedIndex)
 	})
 }
