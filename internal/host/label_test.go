@@ -6,6 +6,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
+	"github.com/raft/raft/internal/store/wal"
 )
 
 func TestLabelsAreReadWholeOrRefused(t *testing.T) {
@@ -35,4 +37,18 @@ func TestOnlyTheTombstoneOfAnOperatorGivesAnyStateUp(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, want, l.successor().givenUp())
 	}
+}
+
+// A leader's question opens the replica before a heartbeat shows that the leader counts on an earlier one.
+func TestOnlyTheTombstoneOfAnOperatorKeepsTheNextReplicaFromHealing(t *testing.T) {
+	h, _ := openIdle(t)
+	heals := func(last label) bool {
+		var s replica.Settings
+		h.newTenant(2, last.successor(), byCall).Configure(&s)
+		return s.Procedures.MayHaveLostDisk
+	}
+	live := label{generation: 1, state: labelLive, exists: true}
+	require.True(t, heals(label{}))
+	require.True(t, heals(live.afterDamage(wal.KeyRemains{}, 0)))
+	require.False(t, heals(live.tombstone()))
 }

@@ -142,7 +142,7 @@ func (t *Tenant) Configure(s *replica.Settings) {
 	if !begins.Joins() {
 		s.Driver.Peers, s.Procedures.Peers, s.RequireExisting = nil, nil, true
 	}
-	s.Procedures.MayHaveLostDisk = begins.Joins() && begins != proto.ByAsking && t.label.generation == 1 // a deleted one does not return unasked
+	s.Procedures.MayHaveLostDisk = begins.Joins() && begins != proto.ByAsking && t.label.givenUp() != proto.AnyState // one that an operator has deleted does not return unasked
 	s.Begin(begins)
 }
 
