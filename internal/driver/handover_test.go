@@ -83,3 +83,27 @@ func TestLeaderThatCannotOpenItsSnapshotHandsOver(t *testing.T) {
 	require.EqualValues(t, "b", r.leader())
 	require.Equal(t, r.core("b").Log().Last(), r.core("c").Log().Last())
 }
+
+// Only the successor is told that the leader has failed, and it loses the election.
+func TestLeaderThatHasLeftItsSuccessorBehindIsOnProbationEverywhere(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	preferred := r.member("a", proto.Voter)
+	preferred.Priority = 1
+	r.change("a", 0, proto.MemberChange{Kind: proto.ChangeUpdate, Member: preferred})
+	r.pass(electionTimeout)
+	last, term := r.core("b").Log().Last(), r.core("b").Term()
+	r.isolate("b")
+	r.propose("a", "x")
+	r.drain()
+	r.isolate("a")
+	require.False(t, r.askVote("b", "c", proto.VoteRequest{Term: term + 1, LastLogIndex: last, LastLogTerm: term, Transfer: true}).VoteGranted)
+	r.crash("a")
+	r.heal()
+	r.passUntil(10*electionTimeout, "c leads", func() bool { return r.core("c").Role() == proto.Leader })
+	r.restart("a")
+	r.pass(25 * electionTimeout)
+	require.EqualValues(t, "c", r.leader())
+	r.pass(25 * electionTimeout)
+	require.EqualValues(t, "a", r.leader())
+}

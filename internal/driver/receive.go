@@ -31,7 +31,7 @@ func (d *Driver) receiveRequest(e *core.RequestReceived) {
 	case *proto.TimeoutNow:
 		isOfLeader := follows(&d.turn, r.From, r.Term)
 		if _, isAccepted := d.deliver(e); isAccepted && isOfLeader {
-			d.leading.NoteHandover(&d.turn, r.From, r.HasFailed)
+			d.leading.NoteHandover(&d.turn, r.HasFailed)
 		}
 	default:
 		d.deliver(e)
@@ -162,7 +162,7 @@ func (d *Driver) receiveVoteRequest(r *proto.VoteRequest, e *core.RequestReceive
 		answer.Dismissal = d.members.Dismissal(t, r.From)
 	}
 	if r.Transfer {
-		d.leading.NoteHandover(t, "", false)
+		d.leading.NoteHandover(t, r.LastLogIndex < t.Log().Last() && t.Log().Matches(r.LastLogIndex, r.LastLogTerm))
 	}
 }
 

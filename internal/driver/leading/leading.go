@@ -98,12 +98,13 @@ func (l *Leadership) NoteLeader(t *part.Turn) {
 	}
 }
 
-// NoteHandover records that the leader hands over. Only its successor is told whether it has failed.
-func (l *Leadership) NoteHandover(t *part.Turn, leader proto.NodeID, hasFailed bool) {
-	l.followed = ""
-	if hasFailed {
-		l.record.Add(t.Now, leader, fitness.Major, t.ElectionTimeout())
+// NoteHandover records that the last leader hands over. Its successor is told whether it has failed, and others see it by a successor
+// that lacks entries.
+func (l *Leadership) NoteHandover(t *part.Turn, hasFailed bool) {
+	if hasFailed && l.followed != "" && l.followed != t.ID() {
+		l.record.Add(t.Now, l.followed, fitness.Major, t.ElectionTimeout())
 	}
+	l.followed = ""
 }
 
 // Stop ends all waits.
