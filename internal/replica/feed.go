@@ -19,12 +19,15 @@ type Piece = feed.Piece
 // ReadFeed passes the applied entries from an index on to yield, as soon as there are any. It returns why they have
 // ended, or nil once yield returns false. It blocks, and any goroutine may call it.
 func (r *Replica) ReadFeed(ctx context.Context, from proto.Index, yield func(Piece) bool) error {
-	for {
+	for isRetry := false; ; {
 		wait := &feed.Wait{From: max(1, from)}
 		_, err := r.ask(ctx, func(done part.Done) func() {
 			wait.Done = done
 			return r.await(wait, done, feed.Cancelled{Wait: wait})
 		})
+		if isRetry = !isRetry && errors.Is(err, proto.ErrCompacted); isRetry {
+			continue // a compaction may have overtaken the read, and only the driver knows whether it has taken a command
+		}
 		if err != nil || !yield(wait.Piece) {
 			return err
 		}

@@ -200,3 +200,36 @@ func TestFirstCommandsGetNoCheckpoint(t *testing.T) {
 		require.FileExists(t, checkpoint)
 	})
 }
+
+// overtakenStorage lets something happen before the next read.
+type overtakenStorage struct {
+	raft.Storage
+	before chan func()
+}
+
+func (s overtakenStorage) Entries(first, last raft.Index, maxBytes int) (raft.Entries, error) {
+	select {
+	case f := <-s.before:
+		f()
+	default:
+	}
+	return s.Storage.Entries(first, last, maxBytes)
+}
+
+func TestReaderThatMissesNothingOutlastsACompactionDuringItsRead(t *testing.T) {
+	fixture.PlainOnly(t, "it has its own storage")
+	storage := overtakenStorage{raft.NewMemoryStorage(), make(chan func(), 1)}
+	configure := func(c *raft.Config) { c.DataDir, c.Storage, c.LogCacheBytes, c.TrailingEntries = "", storage, 1, 1 }
+	inFeedCluster(t, 1, fixture.Options{Configure: configure}, func(t *testing.T, c *fixture.Cluster) {
+		require.NoError(t, c.Node("a").RetainLog(t.Context(), 2))
+		c.ProposeMany("a", 0, 5)
+		storage.before <- func() {
+			c.TakeSnapshot("a")
+			time.Sleep(electionTimeout / 10)
+		}
+		seen, err := readFeed(c, "a", 1)
+		require.NoError(t, err)
+		require.Len(t, seen, 5)
+		require.EqualValues(t, 2, c.Status("a").FirstIndex)
+	})
+}
