@@ -75,13 +75,23 @@ func (h hostInjector) Corrupt(i int, seed uint64) {
 		h.world.Count("replicas damaged that no group could spare")
 	}
 	files, bit := m.disk.Files(), byte(1)<<random.IntN(8)
-	if name := n.newestSnapshot(); name != "" && random.IntN(3) == 0 {
+	if name := n.newestSnapshot(); name != "" && random.IntN(3) == 0 && !n.isCompacting() {
 		n.flip(name, files[name][:1+random.IntN(len(files[name]))], bit)
 		n.noteDamage("snapshots corrupted", random)
 	} else if n.flipEntry(files, bit, random, seed%4 == 0) {
 		n.tryRecovery(m.copyDisk())
 		n.noteDamage("logs corrupted", random)
 	}
+}
+
+// isCompacting reports whether a compaction is on its way to the disk. Nothing can take that back if its snapshot is damaged now.
+func (n *node) isCompacting() bool {
+	storage, _, err := n.openStorageOn(n.disk.CrashClone(vfs.CrashLose, 0), wal.Options{ReadOnly: true})
+	if err != nil {
+		return false
+	}
+	state, err := storage.Load()
+	return err == nil && state.Compacted.Index < n.driver.Compacted().Index
 }
 
 // flipEntry flips a bit in a command that the log keeps, and reports whether it has found one. With isLate it takes the last

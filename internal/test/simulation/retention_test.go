@@ -168,6 +168,7 @@ func (n *node) checkLegacy() {
 	l.isSettled = true
 	switch from := n.driver.Learned().Retention.From; {
 	case slices.Contains(l.from, 0):
+	case n.driver.Role() == proto.Leader && n.driver.TermAt(core.BootstrapIndex+1) == n.driver.Term(): // a crash took what it was sent, and its entries are its own
 	case !slices.Contains(l.from, from):
 		n.judge.Failf("a new member retains what its leader does", "%s retains from %d on, and its leaders from %v", n.id, from, l.from)
 	default:
