@@ -31,7 +31,7 @@ func (d *Driver) schedule() {
 	if task.Capture != nil && task.Capture.Kind != proto.ToBackup {
 		proto.ForReadersIn(&task.Capture.Metadata).RetainedFrom = d.feed.RetainedFrom(t)
 	}
-	if task.Capture != nil && task.Capture.Kind == proto.ToChecksum {
+	if task.Capture != nil && task.Capture.Purpose.Compares() {
 		d.comparison.NoteAsked(t)
 	}
 	if d.state.IsApplying() {
@@ -67,7 +67,7 @@ func (d *Driver) noteCaptured(e state.Captured) {
 	d.comparison.NoteView(e.Job.View)
 	d.noteDurable(e.Synced)
 	switch purpose := d.state.NoteCaptured(&d.turn, e); {
-	case e.Err != nil && purpose == state.ForChecksum:
+	case e.Err != nil && purpose == state.ForComparison:
 		d.record(d.comparison.Publish(&d.turn, compare.ChecksumComputed{Index: e.Job.Metadata.Index, Err: e.Err}))
 	case e.Err != nil:
 	case e.Job.Kind == proto.ToFollower:
@@ -90,7 +90,7 @@ func (d *Driver) noteWritten(e state.Written) {
 		d.noteSnapshot(e, hasSessions)
 	}
 	switch purpose {
-	case state.ForChecksum:
+	case state.ForComparison:
 		d.record(d.comparison.Publish(t, compare.ChecksumComputed{Index: e.ID.Index, Sum: e.Sum, Err: e.Err}))
 	case state.ForRescue:
 		if isGood := e.Err == nil || e.Superseded && e.Newest.Index >= e.ID.Index; isGood && d.damage.NoteSaved() {

@@ -12,7 +12,7 @@ import (
 	"github.com/raft/raft/internal/store"
 )
 
-// The rig starts drivers and applies entries with the code of package replica, which imports core.
+// The rig starts drivers and applies entries with the code of package replica, which imports driver.
 // Only an external test file may import it.
 func init() {
 	driver.RigStartDriver = func(ctx context.Context, c *core.Core, snapshots *store.Snapshots, settings driver.Settings) (*driver.Driver, error) {

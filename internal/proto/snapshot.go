@@ -49,7 +49,7 @@ type ViewKind uint8
 const (
 	ToFile     ViewKind = iota + 1 // a snapshot of this node
 	ToBackup                       // SnapshotJob.Backup gets it
-	ToChecksum                     // nothing rests on it, so it needs no sessions
+	ToChecksum                     // fails unless it is a ChecksumView; nothing rests on it, so it needs no sessions
 	ToFollower                     // it is streamed
 	NoView                         // the state is only made durable
 )

@@ -363,7 +363,7 @@ func (a *applier) capture(task *state.CaptureTask) (err error) {
 	case task.Kind == proto.NoView:
 		a.replica.Post(a.persist(task.Metadata.EntryID, false))
 		return nil
-	case task.Kind == proto.ToChecksum && a.machine.Checksum != nil:
+	case task.Purpose == state.ForMachineComparison:
 		sum, err := a.machine.Checksum()
 		a.replica.Post(compare.ChecksumComputed{Index: task.Metadata.Index, Sum: sum, Err: err})
 		return nil
@@ -394,7 +394,7 @@ func (a *applier) captureView() (proto.SnapshotView, error) {
 }
 
 // ApplyAlone carries out one task with an applier that belongs to no replica. It returns the events
-// for the driver. The tests of package core use it.
+// for the driver. The tests of package driver use it.
 func ApplyAlone(machine MachineFuncs, sessions *session.Table, storage store.Storage, task *driver.ApplyTask) ([]core.Event, error) {
 	var events eventList
 	now := func() time.Duration { return 0 }

@@ -15,8 +15,8 @@ type Purpose uint8
 // The purposes. Each has a row in uses.
 const (
 	unused Purpose = iota
-	ForMachineChecksum
-	ForChecksum
+	ForMachineComparison
+	ForComparison
 	ForBackup
 	ForRescue
 	ForSnapshot
@@ -29,7 +29,8 @@ const (
 type use struct {
 	kind proto.ViewKind
 
-	// isDue reports whether the state is wanted. It is asked only while the view is free, unless the use needs none.
+	// isDue reports whether the state is wanted. It is asked only while the view is free, unless the use needs none. It must turn
+	// false through begin or end, even after a failure, or no entry is applied. For a kind that is not written, it has to mind isAhead.
 	isDue func(*Owner, *Facts) bool
 
 	// begin says what the applier is to capture.
@@ -43,17 +44,21 @@ type use struct {
 	givesWay    bool // a restore ends its job; the others may have the last copy of the present state
 }
 
-// uses are tried in this order, whenever the applier is free.
+// uses are tried in this order whenever the applier is free, and so not at each entry. Commands wait for none, so a member whose view is
+// taken at a mark misses that comparison.
 var uses = [...]use{
-	ForMachineChecksum: {kind: proto.ToChecksum, isDue: (*Owner).wantsMachineChecksum, begin: (*Owner).beginChecksum, needsNoView: true},
-	ForChecksum:        {kind: proto.ToChecksum, isDue: (*Owner).wantsChecksum, begin: (*Owner).beginChecksum, givesWay: true},
-	ForBackup:          {kind: proto.ToBackup, isDue: (*Owner).wantsBackup, begin: (*Owner).beginBackup, end: (*Owner).endBackup, needsNoTurn: true},
-	ForRescue:          {kind: proto.ToFile, isDue: (*Owner).wantsRescue, begin: (*Owner).beginSnapshot, end: (*Owner).endSnapshot},
-	ForSnapshot:        {kind: proto.ToFile, isDue: (*Owner).wantsSnapshot, begin: (*Owner).beginSnapshot, end: (*Owner).endSnapshot, givesWay: true},
-	ForSync:            {kind: proto.NoView, isDue: (*Owner).wantsSync, begin: (*Owner).beginSync, needsNoView: true},
-	ForStream:          {kind: proto.ToFollower, isDue: (*Owner).wantsStream, begin: (*Owner).beginStream, end: (*Owner).endStream},
-	ForRebuild:         {kind: proto.ToFile, end: (*Owner).endRebuild}, // it needs no applier, see [Owner.Rebuild]
+	ForMachineComparison: {kind: proto.ToChecksum, isDue: (*Owner).wantsMachineChecksum, begin: (*Owner).beginChecksum, needsNoView: true},
+	ForComparison:        {kind: proto.ToChecksum, isDue: (*Owner).wantsChecksum, begin: (*Owner).beginChecksum, givesWay: true},
+	ForBackup:            {kind: proto.ToBackup, isDue: (*Owner).wantsBackup, begin: (*Owner).beginBackup, end: (*Owner).endBackup, needsNoTurn: true},
+	ForRescue:            {kind: proto.ToFile, isDue: (*Owner).wantsRescue, begin: (*Owner).beginSnapshot, end: (*Owner).endSnapshot},
+	ForSnapshot:          {kind: proto.ToFile, isDue: (*Owner).wantsSnapshot, begin: (*Owner).beginSnapshot, end: (*Owner).endSnapshot, givesWay: true},
+	ForSync:              {kind: proto.NoView, isDue: (*Owner).wantsSync, begin: (*Owner).beginSync, needsNoView: true},
+	ForStream:            {kind: proto.ToFollower, isDue: (*Owner).wantsStream, begin: (*Owner).beginStream, end: (*Owner).endStream},
+	ForRebuild:           {kind: proto.ToFile, end: (*Owner).endRebuild}, // it needs no applier, see [Owner.Rebuild]
 }
+
+// Compares reports whether a use computes the checksum that the members compare.
+func (p Purpose) Compares() bool { return p == ForComparison || p == ForMachineComparison }
 
 // TakesSnapshot reports whether a use writes a snapshot of the applied entries, behind which the log is compacted.
 func (p Purpose) TakesSnapshot() bool { return uses[p].kind == proto.ToFile && uses[p].begin != nil }
@@ -89,7 +94,8 @@ const (
 
 // CaptureTask asks the applier to capture the state, or only to make it durable.
 type CaptureTask struct {
-	Kind       proto.ViewKind // from the row of its use
+	Purpose    Purpose
+	Kind       proto.ViewKind // from the row of that
 	Metadata   proto.SnapshotMetadata
 	SyncsFirst bool               // so that no start restores a snapshot of the state that a DurableStateMachine has
 	Backup     proto.BackupTarget // with ToBackup
@@ -144,7 +150,7 @@ func (o *Owner) capture(f *Facts, purpose Purpose) (task *CaptureTask, needsRepe
 		o.view = view{purpose: purpose, kind: u.kind}
 	}
 	task = new(u.begin(o, f))
-	task.Kind = u.kind
+	task.Purpose, task.Kind = purpose, u.kind
 	return task, needsRepeats
 }
 
@@ -152,7 +158,7 @@ func (o *Owner) capture(f *Facts, purpose Purpose) (task *CaptureTask, needsRepe
 func (o *Owner) NoteCaptured(t *part.Turn, e Captured) Purpose {
 	o.applying = false
 	if e.Err != nil {
-		return o.NoteWritten(t, Written{Err: e.Err})
+		return o.NoteWritten(t, Written{ID: e.Job.Metadata.EntryID, Err: e.Err})
 	}
 	o.view.phase, o.view.movedAt, o.view.hasSessions = open, t.Now, len(e.Job.Metadata.Sessions) > 0
 	return o.view.purpose
@@ -225,8 +231,6 @@ func (o *Owner) pausesBriefly(t *part.Turn) bool {
 // Retry ends the pause.
 func (o *Owner) Retry() { o.retryAt = 0 }
 
-// Commands must not wait for a checksum, so a member whose view is taken misses it.
-
 func (o *Owner) wantsChecksum(f *Facts) bool { return f.WantsChecksum && !o.isAhead(f.Turn) }
 
 func (o *Owner) wantsMachineChecksum(f *Facts) bool {
@@ -238,7 +242,7 @@ func (o *Owner) beginChecksum(f *Facts) CaptureTask {
 }
 
 // IsComputingChecksum reports whether the view is taken for one.
-func (o *Owner) IsComputingChecksum() bool { return o.view.purpose == ForChecksum }
+func (o *Owner) IsComputingChecksum() bool { return o.view.kind == proto.ToChecksum }
 
 // LastCaptured returns the last entry of the view that is open, unless that is for a checksum or a backup.
 func (o *Owner) LastCaptured() (proto.Index, bool) {

@@ -98,6 +98,9 @@ func (n *node) excusesTrustInSnapshot(batch proto.SaveBatch) bool {
 	return n.excuse(unseenFlip, f != nil && isSnapshot(f.name) && batch.Compacted.Index > 0 && batch.Compacted.Index <= indexOf(f.name) && n.driver.Damage() == nil)
 }
 
+// excusesRotAmidCompaction precedes the flip of a bit in a snapshot, and leaves it out if such a write has begun already.
+func (n *node) excusesRotAmidCompaction() bool { return n.excuse(unseenFlip, n.isCompacting()) }
+
 // excusesTornLookalike precedes a crash.
 func (n *node) excusesTornLookalike() bool {
 	f := n.damage

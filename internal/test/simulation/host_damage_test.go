@@ -75,7 +75,7 @@ func (h hostInjector) Corrupt(i int, seed uint64) {
 		h.world.Count("replicas damaged that no group could spare")
 	}
 	files, bit := m.disk.Files(), byte(1)<<random.IntN(8)
-	if name := n.newestSnapshot(); name != "" && random.IntN(3) == 0 && !n.isCompacting() {
+	if name := n.newestSnapshot(); name != "" && random.IntN(3) == 0 && !n.excusesRotAmidCompaction() {
 		n.flip(name, files[name][:1+random.IntN(len(files[name]))], bit)
 		n.noteDamage("snapshots corrupted", random)
 	} else if n.flipEntry(files, bit, random, seed%4 == 0) {
@@ -84,7 +84,7 @@ func (h hostInjector) Corrupt(i int, seed uint64) {
 	}
 }
 
-// isCompacting reports whether a compaction is on its way to the disk. Nothing can take that back if its snapshot is damaged now.
+// isCompacting reports whether a compaction is on its way to the disk.
 func (n *node) isCompacting() bool {
 	storage, _, err := n.openStorageOn(n.disk.CrashClone(vfs.CrashLose, 0), wal.Options{ReadOnly: true})
 	if err != nil {
