@@ -25,23 +25,31 @@ func (r *Replica) limitSpace(d *driver.Driver, disk proto.DiskSpace) {
 // takeSpace returns how many bytes of batches a turn may dequeue. On a host it first takes the room for them, and for a
 // leader's entries. The inbox is locked, so that nothing is added to either.
 func (r *Replica) takeSpace() int {
-	most, bytes, runs := r.driver.DiskSpace(), 0, 0
+	most := r.driver.DiskSpace()
 	if r.share == nil {
 		return most
 	}
-	for _, b := range r.Inbox.batches {
-		if b.LogBytes() > most-bytes {
-			break
-		}
-		bytes, runs = bytes+b.LogBytes(), runs+1
-	}
+	bytes, runs := r.Inbox.batchesWithin(most)
 	for _, e := range r.Inbox.requests {
 		if m, ok := e.Request.(*proto.AppendEntries); ok {
 			bytes, runs = bytes+int(space.LogBytes(m.Entries)), runs+len(proto.RunsOf(m.Entries))
 		}
 	}
 	r.share.allow(r.driver, int64(bytes+runs*space.SharedRunBytes))
-	return min(most, r.driver.DiskSpace())
+	bytes, _ = r.Inbox.batchesWithin(min(most, r.driver.DiskSpace()))
+	return bytes
+}
+
+// batchesWithin returns the size and the number of the first batches that fit into a grant of a host. That allows for one run, so the
+// others count as they will in the shared log.
+func (q *Inbox) batchesWithin(grant int) (bytes, runs int) {
+	for _, b := range q.batches {
+		if b.LogBytes()+runs*space.SharedRunBytes > grant-bytes {
+			break
+		}
+		bytes, runs = bytes+b.LogBytes(), runs+1
+	}
+	return bytes, runs
 }
 
 // executeSpaceWork hands out the work on disk space.

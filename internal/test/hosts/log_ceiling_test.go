@@ -129,3 +129,29 @@ func TestCatchingUpOnSmallWritesKeepsToLogBytes(t *testing.T) {
 		require.Equal(t, leader.Status().CommitIndex, f.node("c", 1).Status().AppliedIndex)
 	})
 }
+
+func TestTurnWithManySmallBatchesKeepsToLogBytes(t *testing.T) {
+	t.Parallel()
+	const limit = 1 << 20
+	o := options{
+		configure: func(c *raft.HostConfig) { c.LogBytes = limit },
+		open: func(_ raft.NodeID, _ raft.GroupID, c *raft.Config, _ *recorder) (raft.StateMachine, error) {
+			c.SnapshotEntries, c.MaxBatchBytes = 1<<20, 16
+			return new(noSnapshots), nil // a log with nothing to compact has no bound
+		},
+	}
+	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
+		f.found(1)
+		leader := f.makeLeader(1, "a")
+		f.write(1, 5, []byte("tiny"))
+		f.slowDisk("a", 5*time.Millisecond)
+		for range 10000 {
+			leader.ProposeAsync(make([]byte, 10), func(raft.Result, error) {})
+		}
+		var most int64
+		for began := time.Now(); time.Since(began) < electionTimeout; time.Sleep(2 * time.Millisecond) {
+			most = max(most, f.host("a").Status().LogBytes)
+		}
+		require.InDelta(t, limit*3/4, most, limit/4)
+	})
+}
