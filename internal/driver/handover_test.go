@@ -107,3 +107,25 @@ func TestLeaderThatHasLeftItsSuccessorBehindIsOnProbationEverywhere(t *testing.T
 	r.pass(25 * electionTimeout)
 	require.EqualValues(t, "a", r.leader())
 }
+
+func TestLateVoteRequestOfAHandoverPutsNobodyOnProbation(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	preferred := r.member("b", proto.Voter)
+	preferred.Priority = 1
+	r.change("a", 0, proto.MemberChange{Kind: proto.ChangeUpdate, Member: preferred})
+	r.pass(electionTimeout)
+	r.hold("b", "c")
+	r.transfer("a", "b")
+	r.drain()
+	late := r.remove(func(p *packet) bool { _, isVote := p.request.(*proto.VoteRequest); return isVote && p.to == "c" })
+	require.Len(t, late, 1)
+	r.heal()
+	r.drain()
+	r.inFlight = append(r.inFlight, late...)
+	r.pass(electionTimeout)
+	r.transfer("b", "c")
+	r.drain()
+	require.EqualValues(t, "c", r.leader())
+	r.passUntil(12*electionTimeout, "b leads", func() bool { return r.core("b").Role() == proto.Leader })
+}

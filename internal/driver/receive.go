@@ -161,7 +161,7 @@ func (d *Driver) receiveVoteRequest(r *proto.VoteRequest, e *core.RequestReceive
 	if answer, ok := response.(*proto.VoteResponse); ok && r.PreVote {
 		answer.Dismissal = d.members.Dismissal(t, r.From)
 	}
-	if r.Transfer {
+	if r.Transfer && r.Term == t.Term() && t.Leader() == "" { // a late one says nothing about the leader since
 		d.leading.NoteHandover(t, r.LastLogIndex < t.Log().Last() && t.Log().Matches(r.LastLogIndex, r.LastLogTerm))
 	}
 }
