@@ -328,11 +328,12 @@ func (w *ward) excusesOutage(p *patient, stopped int) bool {
 		w.excuse(idleIllness, w.hasThinStreams && lacksQuorumOf(w.isHealthy))
 }
 
-// graceOfSlowMajority allows for steps of a slow machine, each of which may take 18 election timeouts, and for bad phases.
+// graceOfSlowMajority allows for steps of a slow machine, each of which may take 18 election timeouts, also for each command
+// that waited already. It allows for bad phases too.
 func (w *ward) graceOfSlowMajority(p *patient, stopped int) time.Duration {
 	isFast := func(n *node) bool { return n.number != stopped && n.slowApply == 0 && n.slowDisk == 0 }
 	isSteady := func(n *node) bool { return n.number != stopped && (w.isHealthy(n) || !w.alternates) }
-	return cmp.Or(w.grant(backlog, !p.isQuorum(p.members.committed, isFast), 5*recoveryTime),
+	return cmp.Or(w.grant(backlog, !p.isQuorum(p.members.committed, isFast), 5*recoveryTime+time.Duration(p.queued)*18*electionTimeout),
 		w.grant(flapping, !p.isQuorum(p.members.committed, isSteady), 5*recoveryTime))
 }
 

@@ -251,6 +251,7 @@ type patient struct {
 	term      proto.Term
 	calmSince time.Duration
 
+	queued        int           // commands that waited when its load began
 	witnessFullAt time.Duration // when its witness was last full, for lack of healthy data members
 }
 
