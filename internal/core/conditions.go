@@ -30,7 +30,7 @@ type Conditions struct {
 
 	HoldsHandover    bool        // a leader does not ask its successor to campaign yet
 	HoldsJointPhase  bool        // a leader does not end a joint phase yet
-	CommitsWait      bool        // a leader has long committed nothing, so nothing is to delay a follower that lags
+	CommitsWait      bool        // commits have long stood still, so nothing is to delay a follower that they wait for
 	AlignsHeartbeats bool        // a leader's rounds begin at multiples of the interval
 	AnnouncedCommit  proto.Index // a leader sends a commit index up to here even without entries
 	MaxTransfers     int         // how many snapshots a leader sends at once

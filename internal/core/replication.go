@@ -83,7 +83,7 @@ func (c *Core) sendEntries(now time.Duration, p *Progress, entries proto.Entries
 		LeaderCommit: c.commitIndex, LeaderAddress: c.settings.Address,
 	}
 	last := p.next - 1 + proto.Index(entries.Len())
-	proto.ForFollowerIn(message).IsAwaited = c.conditions.CommitsWait && last < c.commitIndex && c.configuration.Votes(p.id)
+	proto.ForFollowerIn(message).IsAwaited = last < c.commitIndex && c.commitsWaitFor(now, p)
 	c.sendWithin(c.ackTimeout(p, entries.Size()), p.id, message)
 	p.inflight = Enqueue(p.inflight, inflightAppend{p.next - 1, last, entries.Size(), now})
 	p.bytes += entries.Size()

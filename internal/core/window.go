@@ -159,7 +159,17 @@ func (c *State) majorityIsAhead(now time.Duration, follower *Progress) bool {
 		}
 		return 0
 	})
-	return proto.Index(matched) > follower.match && !c.conditions.CommitsWait
+	return proto.Index(matched) > follower.match && !c.commitsWaitFor(now, follower)
+}
+
+// commitsWaitFor reports whether commits stand still, and would go on once a follower has caught up, with any others that lag.
+func (c *State) commitsWaitFor(now time.Duration, follower *Progress) bool {
+	return c.conditions.CommitsWait && c.configuration.Votes(follower.id) && c.QuorumValue(uint64(c.log.Durable()), func(p *Progress) uint64 {
+		if p == follower || p.match < c.commitIndex && now < p.contact+c.settings.ElectionTimeout {
+			return math.MaxUint64
+		}
+		return uint64(p.match)
+	}) > uint64(c.commitIndex)
 }
 
 // windowHasRoom reports whether one more message may be sent to a follower.

@@ -387,7 +387,7 @@ func (m *AppendEntries) UnmarshalBinary(data []byte) error {
 type AppendResponse struct {
 	Term    Term
 	Success bool
-	// Match, with Success, is the last index that this request verified and that is durable at the
+	// Match, with Success, is the last index that this request verified, or a later compacted one. It is durable at the
 	// responder.
 	Match Index
 	// Without Success, PrevLogIndex repeats that of the request. ConflictIndex is the last index at

@@ -100,3 +100,18 @@ func TestCommandsAndHandoversLeaveAVoterItsRetention(t *testing.T) {
 		require.Len(t, seen, 161)
 	})
 }
+
+// It is no majority by itself.
+func TestPauseOfTheOtherDisksLeavesAVoterItsRetention(t *testing.T) {
+	withDeferringVoter(t, func(t *testing.T, c *fixture.Cluster, _, _ raft.Index) {
+		c.Disk("a").Stall()
+		c.Disk("b").Stall()
+		ended := c.ProposeLater(t.Context(), "a", "x")
+		time.Sleep(electionTimeout * 13 / 10)
+		c.Disk("a").Resume()
+		c.Disk("b").Resume()
+		require.NoError(t, c.AwaitOutcome(ended).Err)
+		time.Sleep(electionTimeout)
+		require.False(t, c.Status("c").RetentionLost)
+	})
+}

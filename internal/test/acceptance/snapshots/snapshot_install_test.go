@@ -254,3 +254,24 @@ func TestFollowerNeedsOneSnapshotOnly(t *testing.T) {
 		})
 	})
 }
+
+func TestRateHoldsForALearnerWhileCommitsWait(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const size, rate = 4 << 20, 256 << 10
+		c, leader, other, behind := startBehind(t, size, func(config *raft.Config) { config.SnapshotRate = rate })
+		learner := raft.Member{ID: behind, Address: c.Addresses()[behind], Role: raft.Learner}
+		_, err := c.Node(leader).ChangeMembers(t.Context(), 0, raft.MemberChange{Kind: raft.ChangeUpdate, Member: learner})
+		require.NoError(t, err)
+		sent := chunksTo(c, behind)
+		c.Start(behind)
+		c.Eventually(convergeTime, "the first bytes", func() bool { return sent.Load() > 0 })
+		began, first := time.Now(), sent.Load()
+		c.Disk(other).Stall()
+		ended := c.ProposeLater(t.Context(), leader, "x")
+		time.Sleep(electionTimeout * 3 / 2)
+		c.Disk(other).Resume()
+		require.NoError(t, c.AwaitOutcome(ended).Err)
+		require.LessOrEqual(t, sent.Load()-first, int64(time.Since(began).Seconds()*rate)+512<<10)
+	})
+}
