@@ -84,11 +84,16 @@ func TestLeaderThatCannotOpenItsSnapshotHandsOver(t *testing.T) {
 	require.Equal(t, r.core("b").Log().Last(), r.core("c").Log().Last())
 }
 
-// Only the successor is told that the leader has failed, and it loses the election.
-func TestLeaderThatHasLeftItsSuccessorBehindIsOnProbationEverywhere(t *testing.T) {
+// The successor lacks an entry, and loses the election. The next leader cannot tell which of the two is to blame.
+func TestFailedHandoverPutsBothOnProbation(t *testing.T) {
+	checkProbationAfterFailedHandover(t, "a")
+	checkProbationAfterFailedHandover(t, "b")
+}
+
+func checkProbationAfterFailedHandover(t *testing.T, id proto.NodeID) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
-	preferred := r.member("a", proto.Voter)
+	preferred := r.member(id, proto.Voter)
 	preferred.Priority = 1
 	r.change("a", 0, proto.MemberChange{Kind: proto.ChangeUpdate, Member: preferred})
 	r.pass(electionTimeout)
@@ -105,7 +110,7 @@ func TestLeaderThatHasLeftItsSuccessorBehindIsOnProbationEverywhere(t *testing.T
 	r.pass(25 * electionTimeout)
 	require.EqualValues(t, "c", r.leader())
 	r.pass(25 * electionTimeout)
-	require.EqualValues(t, "a", r.leader())
+	require.Equal(t, id, r.leader())
 }
 
 func TestLateVoteRequestOfAHandoverPutsNobodyOnProbation(t *testing.T) {

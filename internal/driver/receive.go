@@ -162,7 +162,7 @@ func (d *Driver) receiveVoteRequest(r *proto.VoteRequest, e *core.RequestReceive
 		answer.Dismissal = d.members.Dismissal(t, r.From)
 	}
 	if r.Transfer && r.Term == t.Term() && t.Leader() == "" { // a late one says nothing about the leader since
-		d.leading.NoteHandover(t, r.LastLogIndex < t.Log().Last() && t.Log().Matches(r.LastLogIndex, r.LastLogTerm))
+		d.leading.NoteSuccessor(t, r.From, r.LastLogIndex < t.Log().Last() && t.Log().Matches(r.LastLogIndex, r.LastLogTerm))
 	}
 }
 

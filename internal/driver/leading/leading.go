@@ -98,8 +98,16 @@ func (l *Leadership) NoteLeader(t *part.Turn) {
 	}
 }
 
-// NoteHandover records that the last leader hands over. Its successor is told whether it has failed, and others see it by a successor
-// that lacks entries.
+// NoteSuccessor records that the successor of the last leader asks for a vote. If it lacks entries, that leader could not send them, or
+// it has been too slow for the handover.
+func (l *Leadership) NoteSuccessor(t *part.Turn, id proto.NodeID, lacksEntries bool) {
+	if lacksEntries {
+		l.record.Add(t.Now, id, fitness.Major, t.ElectionTimeout())
+	}
+	l.NoteHandover(t, lacksEntries)
+}
+
+// NoteHandover records that the last leader hands over. Only its successor is told whether it has failed.
 func (l *Leadership) NoteHandover(t *part.Turn, hasFailed bool) {
 	if hasFailed && l.followed != "" && l.followed != t.ID() {
 		l.record.Add(t.Now, l.followed, fitness.Major, t.ElectionTimeout())
