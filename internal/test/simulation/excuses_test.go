@@ -58,7 +58,7 @@ var (
 	slowVote        = limit("slow vote", 0.1, 0.1, "a vote must be durable before its candidate gives up")
 	idleIllness     = limit("fault that only load shows", 0.1, 0.1, "only a write shows a slow disk, and only entries show a thin link")
 	lateIllness     = limit("sick leader that still serves", 0.1, 0.1, "nothing is wrong for its callers until it fails")
-	balancing       = limit("balancing", 0, 0.1, "the operator has asked for changes of the leader")
+	balancing       = limit("balancing", 0.1, 0.1, "the operator has asked for changes of the leader")
 	flapping        = limit("flapping member", 0.1, 0.1, "in a good phase it looks like any other")
 	newSender       = limit("new leader amid a catch-up", 0.1, 0.1, "it may have compacted its log before the catch-up began, or without knowing of it")
 	unknownWitness  = limit("witness not yet known", 0.2, 0.2, "a member whose log ends before the addition of a witness cannot know that its leader is one")
@@ -162,6 +162,16 @@ func (n *node) excusesFailedRepair() bool {
 	return n.excuse(hopelessDamage, isNameless || n.isSilenced() && !n.mayBeRepaired(n))
 }
 
+// excusesUnendedRepair holds if the node has its new disk, and only lacks its vote.
+func (n *node) excusesUnendedRepair() bool {
+	return n.excuse(divergedState, !n.isDamaged() && n.driver != nil && n.isStateInDoubt())
+}
+
+// isStateInDoubt reports whether the node's state differs, or may differ while the others do not agree.
+func (n *node) isStateInDoubt() bool {
+	return n.driver.IsDiverged() || n.driver.WithholdsState() && n.hasDivergedMember()
+}
+
 // excusesStandstill holds if a group of hosts needs a replica that damage keeps from working, or the entries of a damaged witness.
 // Cleaning makes it impossible to undo that.
 func (s *simulation) excusesStandstill() bool {
@@ -260,7 +270,7 @@ func (n *node) excusesIntent() bool {
 	if slot.Incarnation != n.driver.Settings().Incarnation {
 		return false
 	}
-	return n.excuse(divergedState, slot.Role == proto.Learner && n.driver.IsDiverged()) || // it could not serve, so it gets no vote
+	return n.excuse(divergedState, slot.Role == proto.Learner && n.isStateInDoubt()) || // it could not serve, so it gets no vote
 		n.excuse(absentVoter, slot.Role == proto.Learner && proto.Votes(slot.Intent.Role) && n.waitsForAbsentVoter())
 }
 
@@ -312,9 +322,11 @@ func (w *ward) excusesUnrest(p *patient) bool {
 		w.excuse(divergedState, needs(func(n *node) bool { return n.driver.IsDiverged() && n.wasShortOfSpace() })) // it keeps its log
 }
 
-// excusesLateRecovery holds if the time for a new leader counts from when a sick one has last done a command promptly.
+// excusesLateRecovery holds if the time for a new leader counts from when a sick one has last done a command promptly. Or a healthy
+// member has just taken over from one of lower priority, without a gap in the service.
 func (w *ward) excusesLateRecovery(p *patient) bool {
-	return w.excuse(lateIllness, w.world.Now() < p.servedSickAt+recoveryTime)
+	return w.excuse(lateIllness, w.world.Now() < p.servedSickAt+recoveryTime) ||
+		w.excuse(balancing, p.preferredAt == w.world.Now() && p.isServed())
 }
 
 // excusesOutage holds if all were ready, and the others do not serve without a member that was stopped.

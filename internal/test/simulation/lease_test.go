@@ -55,7 +55,8 @@ func (w *ward) checkLease() error {
 	g := pick(w.random, w.groups...)
 	old := g.leader()
 	isSpare := func() bool {
-		return g.leader() == old && g.isQuorum(g.members.committed, func(n *node) bool { return n != old })
+		isOther := func(n *node) bool { return n != old }
+		return g.leader() == old && g.isQuorum(g.members.committed, isOther) && g.isQuorum(old.driver.Configuration(), isOther)
 	}
 	if old == nil || !g.settings.leases || !isSpare() {
 		return nil

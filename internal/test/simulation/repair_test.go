@@ -330,7 +330,8 @@ func (s *simulation) awaitRepairs(stop func() bool) error {
 		next = s.world.Now() + electionTimeout
 		return !slices.ContainsFunc(s.nodes, (*node).needsRepair)
 	}
-	if !s.await(2*recoveryTime, stop, haveEnded, s.graceOfRestart, s.graceOfAddresses) && slices.ContainsFunc(s.nodes, (*node).needsRepair) {
+	if !s.await(2*recoveryTime, stop, haveEnded, s.graceOfRestart, s.graceOfAddresses) &&
+		slices.ContainsFunc(s.nodes, func(n *node) bool { return n.needsRepair() && !n.excusesUnendedRepair() }) {
 		return fmt.Errorf("liveness: a repair does not end: %s", s)
 	}
 	return nil

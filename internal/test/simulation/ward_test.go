@@ -251,6 +251,7 @@ type patient struct {
 	term      proto.Term
 	calmSince time.Duration
 
+	preferredAt   time.Duration // when a healthy member was last found to have taken over from one of lower priority
 	queued        int           // commands that waited when its load began
 	witnessFullAt time.Duration // when its witness was last full, for lack of healthy data members
 }
@@ -331,6 +332,13 @@ func (w *ward) isRestless(p *patient) bool {
 	}
 	if former != nil && !w.isHealthy(former) && w.isHealthy(leader) {
 		w.world.Count("sick leaders replaced")
+	}
+	priority := func(n *node) int {
+		m, _ := leader.driver.Configuration().Member(n.id)
+		return int(m.Priority)
+	}
+	if former != nil && w.isHealthy(leader) && priority(leader) > priority(former) {
+		p.preferredAt = w.world.Now()
 	}
 	p.leader, p.term = leader, leader.driver.Term()
 	return former != nil || !p.isServed()
