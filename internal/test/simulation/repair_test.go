@@ -68,10 +68,10 @@ func settledBytes(segment []byte) int {
 	return testenv.DurableBytes(segment[:testenv.DurableBytes(segment)-8])
 }
 
-// lastBatchHead returns where the head of the last batch of a file ends.
+// lastBatchHead returns where the head of the last batch of a file ends. One with an earlier number is left from the file's last use.
 func lastBatchHead(segment []byte) int {
 	at := testenv.DurableBytes(segment)
-	if bytes.HasPrefix(segment[min(at, len(segment)):], []byte("btch")) {
+	if at+16 <= len(segment) && string(segment[at:at+4]) == "btch" && bytes.Compare(segment[at+8:at+16], segment[40:48]) >= 0 {
 		return at + 40
 	}
 	return at
