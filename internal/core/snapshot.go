@@ -40,9 +40,13 @@ func (c *Core) handleInstallSnapshot(now time.Duration, e proto.SnapshotChunk) {
 		c.replySnapshot(e, r.Size, c.commitIndex)
 		return
 	}
-	if c.inheritRetention(proto.RetainedIn(r).From) || c.MayForgetCluster() {
+	from := proto.RetainedIn(r).From
+	if c.inheritRetention(from) || c.MayForgetCluster() {
 		c.replySnapshot(e, r.Offset, 0) // leaves after the write, and asks for this chunk again
 		return
+	}
+	if from > 0 { // a chunk without one does not say that the leader has none
+		c.followRetention(from)
 	}
 	if c.transferOf(r) == nil {
 		if r.Size == 0 && r.Offset > 0 { // it is late, or this node has lost the beginning

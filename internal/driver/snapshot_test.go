@@ -384,3 +384,16 @@ func TestSnapshotEndsWithItsReceiver(t *testing.T) {
 	require.Zero(t, store.SnapshotsOf(r.node("a")).OpenFiles())
 	require.Greater(t, r.core("a").Deadline(), r.now)
 }
+
+func TestInheritedRetentionRisesWithEachChunk(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.start("b")
+	chunks := splitSnapshot(r.snapshotOf(2, r.log("1 1 1 1 1 1 1 1")), 50)
+	for i, from := range []proto.Index{3, 3, 6} { // the first chunk is asked for again
+		chunk := chunks[max(0, i-1)]
+		proto.RetainedIn(chunk).From = from
+		r.askSnapshot("a", "b", chunk)
+		require.Equal(t, from, r.core("b").RetainedFrom())
+	}
+	require.EqualValues(t, 100, r.core("b").Incoming().Next())
+}
