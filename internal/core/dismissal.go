@@ -37,7 +37,7 @@ func (c *Core) handleDismissed(now time.Duration, e Dismissed) {
 	c.becomeFollower(now, c.currentTerm, "")
 	c.learned.DismissedAt, c.removed = e.At.Index, true
 	c.NoteChange()
-	if isInvited || !c.settings.Begins.Joins() || c.HasLeaderContact() {
+	if _, hasHadLeader := c.LeaderContact(now); isInvited || !c.settings.Begins.Joins() || hasHadLeader { // otherwise it asks to join again
 		c.endRemoved(c.removedError())
 	}
 }

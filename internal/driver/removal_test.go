@@ -41,6 +41,19 @@ func TestDismissalOfADeposedLeaderIsIgnored(t *testing.T) {
 	require.Zero(t, r.core("c").Learned().DismissedAt)
 }
 
+// Its request to join has ended when it came to lead, so nothing else would happen.
+func TestNodeThatHasOnlyLedStopsAtItsDismissalDespiteJoin(t *testing.T) {
+	r := newTunedCluster(t, "a b c", func(s *core.Settings) { s.Begins = proto.ByAsking })
+	r.elect("a")
+	r.isolate("a")
+	r.elect("b")
+	r.change("b", 0, removes("a"))
+	r.pass(2 * electionTimeout)
+	r.do("a", core.Dismissed{By: "b", At: proto.EntryID{Index: r.core("b").Commit(), Term: r.core("b").Term()}})
+	r.pass(2 * electionTimeout)
+	require.ErrorIs(t, r.node("a").failure, proto.ErrRemoved)
+}
+
 // M2, M5: the response of a removed member changes no term.
 //
 // Scenario M2.
