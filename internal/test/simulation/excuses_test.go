@@ -297,6 +297,7 @@ func (s *simulation) excusesUnreadiness() bool {
 	return s.excuse(divergedState, s.hasDivergedMember()) ||
 		s.excuse(lostDisk, has((*node).awaitsItsDisk)) ||
 		s.excuse(ownReplica, has(func(n *node) bool { return n.isOutside() && (n.isCreated || n.driver == nil) })) ||
+		s.excuse(unknownHolder, has(func(n *node) bool { return n.isOutside() && !has(n.knowsAsHolder) })) ||
 		s.excuse(twinCluster, s.twin != nil) ||
 		s.excusesStandstill()
 }
@@ -310,6 +311,13 @@ func (n *node) awaitsItsDisk() bool {
 // isOutside reports whether a host has a replica that is no member, and has not stopped as removed.
 func (n *node) isOutside() bool {
 	return n.host != nil && !n.isMember() && (n.mayBelong(n) || !n.hasLeft())
+}
+
+// knowsAsHolder reports whether another machine has a member of the node's group, and its host has a way to know that one.
+func (n *node) knowsAsHolder(other *node) bool {
+	isShared := func(g *simulation) bool { return g.nodes[n.number].isMember() && g.nodes[other.number].isMember() }
+	isLogged := n.driver != nil && n.driver.Configuration().Slot(other.id).IsMember()
+	return other.isMember() && (n.host.sizes.hasPeers || isLogged || slices.ContainsFunc(n.host.groups, isShared))
 }
 
 // excusesUnrest holds if a group with a healthy majority does not serve, or changes its leader, for a reason that lasts.
