@@ -45,7 +45,8 @@ func (h *Host) measure(release bool) wal.Room {
 		w.hasChanged.Store(true)
 	}
 	if room.IsKnown() {
-		v := budget.Volume{Writable: room.Free + room.Secured, Unused: room.Free - room.Files, ShortAt: room.Entries}
+		_, counted := h.log.LiveBytes(0) // small writes count for more than they take of the volume
+		v := budget.Volume{Writable: room.Free + room.Secured, Unused: room.Free - room.Files, ShortAt: room.Entries + max(0, counted-(room.Files-room.Dead))}
 		if h.hasRefusedWrite() {
 			v.ShortAt = 0
 		}
