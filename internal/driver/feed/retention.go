@@ -135,6 +135,9 @@ func (f *Feed) SaveRepeats(t *part.Turn) *proto.Retention {
 // AddClaims appends the retention, and the requests for one.
 func (f *Feed) AddClaims(claims []part.Claim, t *part.Turn) []part.Claim {
 	if from := f.RetainedFrom(t); from > 0 {
+		if f.repeats.Doubt().Last >= from && !f.retention.isGivenUp { // their examination begins at an earlier snapshot
+			from = t.Log().FirstKept()
+		}
 		claims = append(claims, part.Claim{After: from - 1, Kind: part.Promise})
 	}
 	for _, e := range f.retention.requests {

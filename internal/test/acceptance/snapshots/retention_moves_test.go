@@ -368,3 +368,37 @@ func TestNewMemberSaysThatItLacksWhatItsLeaderDoesNotOffer(t *testing.T) {
 		})
 	}
 }
+
+// Its state machine is ahead of its new log, and applies none of the retained entries. It finds their repeats from the leader's snapshot,
+// which is of no use after the next compaction.
+//
+// Scenario Y3.
+func TestRepairedMemberKeepsItsRetentionAcrossACrash(t *testing.T) {
+	fixture.PlainOnly(t, "it damages the files of a node")
+	options := fixture.Directories(t)
+	options.Configure = func(c *raft.Config) { c.Repair, c.TrailingEntries, c.ScrubInterval = true, 1, electionTimeout }
+	inFeedCluster(t, 3, options, func(t *testing.T, c *fixture.Cluster) {
+		proposeTwice(c, 3)
+		c.TakeSnapshot("a")
+		c.ProposeMany("a", 0, 5)
+		from := c.Status("a").LastIndex + 1
+		require.NoError(t, c.Node("a").RetainLog(t.Context(), from))
+		proposeTwice(c, 5)
+		c.AwaitEqual()
+		c.Corrupt("c", fixture.LogFiles, "command 3 of")
+		c.Network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
+			if _, isAppend := message.(*raft.AppendEntries); isAppend && to == "c" {
+				return raft.Verdict{Delay: electionTimeout / 2}
+			}
+			return raft.Verdict{}
+		})
+		c.Eventually(time.Minute, "the leader's snapshot", func() bool { s := c.Status("c"); return s.SnapshotIndex > 0 && s.LastIndex < from })
+		c.TakeSnapshot("c") // as soon as its log has reached its state
+		c.AwaitVoters("abc")
+		c.AwaitEqual()
+		c.Kill("c")
+		c.Start("c")
+		c.AwaitEqual()
+		requireFeed(c, "c", from, 5)
+	})
+}
