@@ -56,7 +56,7 @@ func (c *State) CheckMayChange(expected proto.Index) error {
 	case expected != 0 && expected != c.configuration.Index:
 		return &proto.ConfigurationMismatchError{Have: c.configuration.Index}
 	case c.configuration.Index > min(c.commitIndex, c.log.Durable()):
-		return ErrTooEarly // its last entry only names an incarnation or an intent, or is not on this node's disk yet
+		return ErrTooEarly // its last entry changes no role, or is not on this node's disk yet
 	default:
 		return nil
 	}
@@ -123,10 +123,10 @@ func (c *State) describeSilence(now time.Duration, dead []proto.NodeID) string {
 	return fmt.Sprintf("%s has not answered for %v", p.id, (now - p.contact).Round(time.Millisecond))
 }
 
-// haveSameMembers reports whether two configurations have the same members. They may still differ in
-// the incarnations that they name.
+// haveSameMembers reports whether two configurations have the same members in the same roles. Nodes and leaders change the rest
+// unasked, so a caller could not know to wait for that.
 func haveSameMembers(c proto.Configuration, other proto.Configuration) bool {
-	return slices.EqualFunc(c.Members, other.Members, proto.EqualMembers)
+	return slices.EqualFunc(c.Members, other.Members, func(m, o proto.Member) bool { return m.ID == o.ID && m.Role == o.Role })
 }
 
 // CommittedInTerm reports whether a leader has committed an entry of its own term.

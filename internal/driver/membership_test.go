@@ -417,3 +417,16 @@ func TestLaterConfigurationEndsARemoval(t *testing.T) {
 	r.pass(2 * heartbeatInterval)
 	require.False(t, r.hardState("b").Removed)
 }
+
+// A new member publishes its metadata just when its addition has returned.
+func TestChangeWaitsForOneThatChangesNoRole(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	published := r.member("c", proto.Voter)
+	published.Metadata = []byte("http://c")
+	r.change("a", 0, proto.MemberChange{Kind: proto.ChangeUpdate, Member: published})
+	removal := r.change("a", 0, removes("c"))
+	r.pass(electionTimeout)
+	require.NoError(t, removal.err)
+	require.Len(t, r.core("a").Configuration().Members, 2)
+}
