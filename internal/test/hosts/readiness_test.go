@@ -86,11 +86,9 @@ func TestWipedHostIsNotReadyWhileItIsCutOffFromAPeer(t *testing.T) {
 	})
 }
 
-// Its admission comes so late that its peers do not announce the group any more, and takes a while to commit.
-func TestWipedHostIsNotReadyBeforeItVotes(t *testing.T) {
-	t.Parallel()
-	var admits atomic.Bool
-	admitLater := func(c *raft.HostConfig) {
+// admitWhen has hosts refuse all who ask to join until admits is set.
+func admitWhen(admits *atomic.Bool) func(*raft.HostConfig) {
+	return func(c *raft.HostConfig) {
 		c.Admit = func(context.Context, raft.JoinRequest) error {
 			if !admits.Load() {
 				return raft.ErrNotAccepted
@@ -98,7 +96,13 @@ func TestWipedHostIsNotReadyBeforeItVotes(t *testing.T) {
 			return nil
 		}
 	}
-	inBubble(t, 3, options{configure: admitLater}, func(t *testing.T, f *fleet) {
+}
+
+// Its admission comes so late that its peers do not announce the group any more, and takes a while to commit.
+func TestWipedHostIsNotReadyBeforeItVotes(t *testing.T) {
+	t.Parallel()
+	var admits atomic.Bool
+	inBubble(t, 3, options{configure: admitWhen(&admits)}, func(t *testing.T, f *fleet) {
 		f.sleepOn("a", f.found(1))
 		f.slowDisk("b", heartbeat)
 		f.wipe("c")
@@ -113,15 +117,7 @@ func TestWipedHostIsNotReadyBeforeItVotes(t *testing.T) {
 func TestWipedHostGetsReadyAfterItsGroupHasMovedOn(t *testing.T) {
 	t.Parallel()
 	var admits atomic.Bool
-	admitLater := func(c *raft.HostConfig) {
-		c.Admit = func(context.Context, raft.JoinRequest) error {
-			if !admits.Load() {
-				return raft.ErrNotAccepted
-			}
-			return nil
-		}
-	}
-	inBubble(t, 3, options{configure: admitLater}, func(t *testing.T, f *fleet) {
+	inBubble(t, 3, options{configure: admitWhen(&admits)}, func(t *testing.T, f *fleet) {
 		f.sleepOn("b", f.found(2))
 		f.wipe("c")
 		f.eventually("its replica", func() bool { return f.has("c", 1) })
