@@ -291,15 +291,14 @@ func (s *simulation) excusesWakefulness() bool {
 
 // The ward.
 
-// excusesUnreadiness holds if a cluster has something that does not pass by itself.
-func (s *simulation) excusesUnreadiness() bool {
-	has := func(is func(*node) bool) bool { return slices.ContainsFunc(s.nodes, is) }
-	return s.excuse(divergedState, s.hasDivergedMember()) ||
-		s.excuse(lostDisk, has((*node).awaitsItsDisk)) ||
-		s.excuse(ownReplica, has(func(n *node) bool { return n.isOutside() && (n.isCreated || n.driver == nil) })) ||
-		s.excuse(unknownHolder, has(func(n *node) bool { return n.isOutside() && !has(n.knowsAsHolder) })) ||
-		s.excuse(twinCluster, s.twin != nil) ||
-		s.excusesStandstill()
+// excusesUnreadiness holds if the node, or its cluster, has something that does not pass by itself.
+func (n *node) excusesUnreadiness() bool {
+	return n.excuse(divergedState, n.hasDivergedMember()) ||
+		n.excuse(lostDisk, slices.ContainsFunc(n.nodes, (*node).awaitsItsDisk)) ||
+		n.excuse(ownReplica, n.isOutside() && (n.isCreated || n.driver == nil)) ||
+		n.excuse(unknownHolder, n.isOutside() && !slices.ContainsFunc(n.nodes, n.knowsAsHolder)) ||
+		n.excuse(twinCluster, n.twin != nil) ||
+		n.excusesStandstill()
 }
 
 // awaitsItsDisk reports whether the group keeps a place for the machine, and has not admitted the disk that it has now.

@@ -270,21 +270,24 @@ func (s *simulation) resumeReaders(n *node, kept proto.Index) {
 func (s *simulation) awaitReaders(stop func() bool) error {
 	for _, r := range s.readers {
 		r.pause = time.Millisecond
-		var isRetained bool
-		target := s.committed()
-		for began := s.world.Now(); !stop() && (r.next <= target || !isRetained); {
-			if s.world.Now() > began+recoveryTime {
-				return fmt.Errorf("liveness: a reader on %s stays at entry %d of %d, and has retained: %t: %s", r.node.id, r.next, target, isRetained, s)
+		isRetained, target, nextAt := false, s.committed(), s.world.Now()
+		hasCaughtUp := func() bool {
+			if r.next > target && isRetained {
+				return true
 			}
-			if members := s.healthyDataMembers(); len(members) > 0 {
+			if members := s.healthyDataMembers(); len(members) > 0 && s.world.Now() >= nextAt {
 				n := pick(r.random, members...)
 				if n.promised() > r.next {
 					r.next, r.owed = n.promised(), 0
 				}
 				r.moveTo(n, r.next)
 				n.retain(target+1, func(err error) { isRetained = isRetained || err == nil || errors.Is(err, proto.ErrCompacted) })
+				nextAt = s.world.Now() + heartbeatInterval
 			}
-			s.world.RunUntil(s.world.Now()+heartbeatInterval, func() bool { return stop() || r.next > target && isRetained })
+			return false
+		}
+		if !s.await(recoveryTime, stop, hasCaughtUp, s.graceOfRestart, s.graceOfAddresses) {
+			return fmt.Errorf("liveness: a reader on %s stays at entry %d of %d, and has retained: %t: %s", r.node.id, r.next, target, isRetained, s)
 		}
 		r.pause = heartbeatInterval
 		s.world.Count("readers that caught up")

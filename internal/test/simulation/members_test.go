@@ -194,7 +194,7 @@ func (s *simulation) inForce() []proto.Configuration {
 	var all []proto.Configuration
 	for _, n := range s.nodes {
 		for _, one := range n.configurations() {
-			if one.Index > 0 && one.Index >= s.members.committedIndex {
+			if one.Index > 0 && one.Index >= s.members.committedIndex || one.Gap.Skips(s.members.committedIndex) { // that of a recovery counts from the end of its gap
 				all = append(all, one)
 			}
 		}

@@ -100,7 +100,7 @@ func (w *ward) checkWithoutOne() error {
 	defer func() { isOver = true }()
 	var patients []*patient
 	for _, g := range spare {
-		open := slices.DeleteFunc(slices.Clone(g.oracle.Operations), func(op *sim.Operation) bool { return op.Outcome != sim.Pending })
+		open := slices.DeleteFunc(slices.Clone(g.oracle.Operations), func(op *sim.Operation) bool { return op.Call < w.began || op.Outcome != sim.Pending })
 		patients = append(patients, &patient{simulation: g, queued: len(open)})
 		w.load(patients[len(patients)-1], func() bool { return isOver })
 	}

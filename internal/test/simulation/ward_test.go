@@ -28,6 +28,7 @@ type ward struct {
 	*simulation // the cluster, or the frame of the hosts
 	groups      []*simulation
 	stop        func() bool
+	began       time.Duration
 
 	sick           []int          // machines
 	filled         map[*node]bool // whose disk is full
@@ -46,7 +47,7 @@ const (
 )
 
 func (s *simulation) checkWard(groups []*simulation, stop func() bool) error {
-	w := &ward{simulation: s, groups: groups, stop: stop, filled: map[*node]bool{}, viewed: map[*host.Tenant]*overview.Replica{}}
+	w := &ward{simulation: s, groups: groups, stop: stop, began: s.world.Now(), filled: map[*node]bool{}, viewed: map[*host.Tenant]*overview.Replica{}}
 	steps := []func() error{w.awaitReadiness, w.grow, w.checkLease, w.checkAny, w.checkUpdate}
 	for _, step := range steps[:len(steps)-w.random.IntN(2)] {
 		if err := step(); err == errExcused {
@@ -68,6 +69,12 @@ func (w *ward) grow() error {
 			w.within(recoveryTime, func() bool { return !g.changing() })
 		}
 	}
+	// The group may now spare a member that has asked for a repair. That is a fault of its own, so it ends before the next begins.
+	if err := g.awaitRepairs(w.stop); err != nil {
+		return err
+	}
+	awaitsAnswer := func(n *node) bool { return !n.isDamaged() && w.world.Now() < n.repairAskedUntil }
+	w.within(recoveryTime, func() bool { return !slices.ContainsFunc(g.nodes, awaitsAnswer) })
 	return w.awaitReadiness()
 }
 
@@ -127,30 +134,32 @@ func (n *node) isMember() bool { return n.members.committed.Slot(n.id).IsMember(
 
 func (w *ward) isHealthy(n *node) bool { return !slices.Contains(w.sick, n.number) }
 
-// unreadiness returns why a member is not ready, or nil if all are. Hosts are asked as /readyz asks them.
-func (w *ward) unreadiness() error {
-	for machine := range w.groups[0].nodes {
-		var hosting *hostMachine
-		for _, g := range w.groups {
-			switch n := g.nodes[machine]; {
-			case !n.isMember():
-			case n.frozen || n.listener() == 0 || n.replica != nil && n.driver == nil:
-				return fmt.Errorf("%s does not answer in %s", n.id, g)
-			case n.host != nil:
-				hosting = n.host
-			default:
-				if err := n.replica.Status(n.clock.Now()).Readiness(proto.ReadyOptions{}).Err(); err != nil {
-					return fmt.Errorf("%s: %w", n.id, err)
-				}
-			}
-		}
-		if hosting != nil {
-			if err := w.overviewOf(hosting).Readiness.Err(); err != nil {
-				return fmt.Errorf("host %s: %w", hosting.id, err)
+// unreadiness returns why a machine is not ready, or nil if it is. A host is asked as /readyz asks it.
+func (w *ward) unreadiness(machine int) error {
+	var hosting *hostMachine
+	for _, g := range w.groups {
+		switch n := g.nodes[machine]; {
+		case !n.isMember():
+		case n.frozen || n.listener() == 0 || n.replica != nil && n.driver == nil:
+			return fmt.Errorf("%s does not answer in %s", n.id, g)
+		case n.host != nil:
+			hosting = n.host
+		default:
+			if err := n.replica.Status(n.clock.Now()).Readiness(proto.ReadyOptions{}).Err(); err != nil {
+				return fmt.Errorf("%s: %w", n.id, err)
 			}
 		}
 	}
+	if hosting != nil {
+		if err := w.overviewOf(hosting).Readiness.Err(); err != nil {
+			return fmt.Errorf("host %s: %w", hosting.id, err)
+		}
+	}
 	return nil
+}
+
+func (w *ward) areAllReady() bool {
+	return !slices.ContainsFunc(w.groups[0].nodes, func(n *node) bool { return w.unreadiness(n.number) != nil })
 }
 
 func (w *ward) overviewOf(m *hostMachine) overview.Overview {
@@ -172,14 +181,20 @@ func (w *ward) awaitReadiness() error {
 	for _, g := range w.groups {
 		graces = append(graces, g.graceOfRate)
 	}
-	switch isReady := w.await(2*recoveryTime, w.stop, func() bool { return w.unreadiness() == nil }, graces...); {
-	case w.stop(), !isReady && slices.ContainsFunc(w.groups, (*simulation).excusesUnreadiness):
+	isReady := w.await(2*recoveryTime, w.stop, w.areAllReady, graces...)
+	if w.stop() {
 		return errExcused
-	case !isReady:
-		return fmt.Errorf("unready ends: %w: %s", w.unreadiness(), w.simulation)
-	default:
+	}
+	if isReady {
 		return nil
 	}
+	for machine := range w.groups[0].nodes {
+		isExcused := func(g *simulation) bool { return g.nodes[machine].excusesUnreadiness() }
+		if err := w.unreadiness(machine); err != nil && !slices.ContainsFunc(w.groups, isExcused) {
+			return fmt.Errorf("unready ends: %w: %s", err, w.simulation)
+		}
+	}
+	return errExcused
 }
 
 // sicken gives machines an illness, mostly a leader among them, as far as one of the groups can do without them.
@@ -215,7 +230,7 @@ func (w *ward) infect(machine int, ill illness) {
 // rollOut spreads an illness as a rolling update does, which goes on while all say ready. It reports whether they still do.
 func (w *ward) rollOut() bool {
 	for _, machine := range w.random.Perm(len(w.groups[0].nodes)) {
-		if w.stop() || w.unreadiness() != nil {
+		if w.stop() || !w.areAllReady() {
 			return false
 		}
 		if w.rollout != nil && w.isMember(machine) && !slices.Contains(w.sick, machine) && w.random.IntN(4) > 0 {
@@ -223,7 +238,7 @@ func (w *ward) rollOut() bool {
 			w.pass(recoveryTime)
 		}
 	}
-	return !w.stop() && w.unreadiness() == nil
+	return !w.stop() && w.areAllReady()
 }
 
 func (w *ward) cure() {
@@ -252,7 +267,7 @@ type patient struct {
 	calmSince time.Duration
 
 	preferredAt   time.Duration // when a healthy member was last found to have taken over from one of lower priority
-	queued        int           // commands that waited when its load began
+	queued        int           // commands of the ward that waited when its load began
 	witnessFullAt time.Duration // when its witness was last full, for lack of healthy data members
 }
 
