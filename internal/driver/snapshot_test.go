@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/feed"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/store/vfs"
@@ -396,4 +397,41 @@ func TestInheritedRetentionRisesWithEachChunk(t *testing.T) {
 		require.Equal(t, from, r.core("b").RetainedFrom())
 	}
 	require.EqualValues(t, 100, r.core("b").Incoming().Next())
+}
+
+// The examination of entries in doubt replays their sessions from an older snapshot, so it needs entries before the retained ones.
+//
+// Scenario Y3.
+func TestLogIsKeptWhileRetainedEntriesAreInDoubt(t *testing.T) {
+	for name, failure := range map[string]error{"examined": nil, "given up": syscall.EIO} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t, "a")
+			r.trailingEntries = 100
+			r.startAll()
+			r.elect("a")
+			compact := func() (first proto.Index) {
+				r.propose("a", "x", "y", "z")
+				r.drain()
+				r.wantSnapshot("a", new(decision).end(t))
+				r.pass(heartbeatInterval)
+				require.Equal(t, r.core("a").Log().Last(), r.core("a").Snapshot().Index)
+				return r.core("a").Log().FirstKept()
+			}
+			first, from := compact(), r.core("a").Snapshot().Index
+			r.crash("a")
+			stored := loaded(r.node("a").storage)
+			var learned proto.Learned
+			require.NoError(t, learned.Unmarshal(stored.HardState.Learned))
+			learned.Retention = proto.Retention{From: from} // it knows no repeats, so all that the snapshot covers is in doubt
+			stored.HardState.Learned = learned.Marshal()
+			require.NoError(t, r.node("a").Save(proto.SaveBatch{HardState: &stored.HardState, Commit: stored.Commit}))
+			r.trailingEntries = 1
+			r.restart("a")
+			r.elect("a")
+			require.Equal(t, first, compact())
+
+			r.do("a", feed.Examined{Span: feed.Span{First: first, Last: from}, Err: failure})
+			require.Equal(t, from, compact())
+		})
+	}
 }

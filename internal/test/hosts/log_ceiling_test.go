@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -153,5 +154,27 @@ func TestTurnWithManySmallBatchesKeepsToLogBytes(t *testing.T) {
 			most = max(most, f.host("a").Status().LogBytes)
 		}
 		require.InDelta(t, limit*3/4, most, limit/4)
+	})
+}
+
+// Small writes count for many times their bytes against LogBytes, but not against the volume.
+//
+// Scenario Y3.
+func TestSmallWritesLeaveARetentionOnAVolumeWithSpace(t *testing.T) {
+	t.Parallel()
+	const volume = 1 << 20
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, 1, options{open: counters})
+		f.machines["a"].disk.SetCapacity(volume)
+		f.start("a")
+		f.foundAlone(1)
+		n := f.node("a", 1)
+		require.NoError(t, n.RetainLog(f.context(), 1))
+		f.write(1, 1800, []byte("tiny"))
+		time.Sleep(2 * electionTimeout)
+		require.False(t, n.Status().RetentionLost)
+		s := f.host("a").Status()
+		require.Less(t, s.LogFileBytes, int64(volume/3))
+		require.Greater(t, s.LogBytes, int64(volume/5*2), "so many bytes on the volume would make it short")
 	})
 }
