@@ -275,6 +275,22 @@ func TestLateAnswerOfANewcomer(t *testing.T) {
 	require.Equal(t, r.node("d").incarnation, r.namedDisks("a")["d"])
 }
 
+// A question that ends because the address has changed says nothing about the node at the new one, so it is asked again.
+//
+// Scenario W1.
+func TestQuestionIsRepeatedAfterAChangeOfTheAddress(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.addJoiners("d")
+	r.start("d")
+	o := new(decision)
+	r.do("a", membership.IncarnationRequested{Member: r.member("d", proto.Voter), Purpose: membership.ForFirstAnswer, Done: o.end(t)})
+	r.do("a", endOfCall("d", r.takeDiskQueries()[0], nil, proto.ErrAddressChanged))
+	require.False(t, o.ended)
+	r.pass(2 * heartbeatInterval)
+	require.Equal(t, decision{ended: true, index: proto.Index(r.node("d").incarnation)}, *o)
+}
+
 // A member is removed, and added again with another disk. A late answer of the old disk does not count against the
 // new one.
 func TestLateAnswerDoesNotTurnANewcomerAway(t *testing.T) {
