@@ -200,6 +200,21 @@ func TestSnapshotThatTheMajorityNeedsIgnoresTheRate(t *testing.T) {
 	})
 }
 
+// The follower whose disk hangs still answers, and has all that is committed.
+func TestSnapshotIgnoresTheRateBesideAHungDisk(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, leader, other, behind := startBehind(t, 2<<20, func(config *raft.Config) { config.SnapshotRate = 1 << 10 })
+		sent := chunksTo(c, behind)
+		c.Start(behind)
+		c.Eventually(convergeTime, "the first bytes", func() bool { return sent.Load() > 0 })
+		c.Disk(other).Stall()
+		began := time.Now()
+		c.Propose(leader, "needs the snapshot")
+		require.Less(t, time.Since(began), 2*electionTimeout)
+	})
+}
+
 // What a follower got at full speed is not held against it once the majority can do without it.
 func TestSnapshotAtFullSpeedLeavesNoDebt(t *testing.T) {
 	t.Parallel()
