@@ -170,7 +170,7 @@ func (d *Driver) handle(event core.Event) {
 	case feed.Cancelled:
 		d.feed.Cancel(e.Wait)
 	case feed.Examined:
-		d.recordRetention(d.feed.NoteExamined(t, e))
+		d.feed.NoteExamined(t, e)
 	case feed.RetainRequested:
 		d.feed.Retain(t, e)
 

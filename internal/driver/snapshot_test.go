@@ -399,11 +399,15 @@ func TestInheritedRetentionRisesWithEachChunk(t *testing.T) {
 	require.EqualValues(t, 100, r.core("b").Incoming().Next())
 }
 
-// The examination of entries in doubt replays their sessions from an older snapshot, so it needs entries before the retained ones.
+// The examination of entries in doubt replays their sessions from an older snapshot, so it needs entries before the retained ones. The
+// record of the repeats ends where a doubt begins, so one before the retained entries counts too.
 //
 // Scenario Y3.
 func TestLogIsKeptWhileRetainedEntriesAreInDoubt(t *testing.T) {
-	for name, failure := range map[string]error{"examined": nil, "given up": syscall.EIO} {
+	for name, c := range map[string]struct {
+		after   proto.Index // from the end of the doubt to the retained entry
+		failure error
+	}{"examined": {}, "before the retained entries": {after: 1}, "given up": {failure: syscall.EIO}} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t, "a")
 			r.trailingEntries = 100
@@ -422,7 +426,7 @@ func TestLogIsKeptWhileRetainedEntriesAreInDoubt(t *testing.T) {
 			stored := loaded(r.node("a").storage)
 			var learned proto.Learned
 			require.NoError(t, learned.Unmarshal(stored.HardState.Learned))
-			learned.Retention = proto.Retention{From: from} // it knows no repeats, so all that the snapshot covers is in doubt
+			learned.Retention = proto.Retention{From: from + c.after} // it knows no repeats, so all that the snapshot covers is in doubt
 			stored.HardState.Learned = learned.Marshal()
 			require.NoError(t, r.node("a").Save(proto.SaveBatch{HardState: &stored.HardState, Commit: stored.Commit}))
 			r.trailingEntries = 1
@@ -430,8 +434,11 @@ func TestLogIsKeptWhileRetainedEntriesAreInDoubt(t *testing.T) {
 			r.elect("a")
 			require.Equal(t, first, compact())
 
-			r.do("a", feed.Examined{Span: feed.Span{First: first, Last: from}, Err: failure})
-			require.Equal(t, from, compact())
+			r.do("a", feed.Examined{Span: feed.Span{First: first, Last: from}, Err: c.failure})
+			if c.failure == nil {
+				require.Equal(t, r.core("a").Log().Last(), r.core("a").Learned().Retention.KnownUpTo, "before any compaction")
+			}
+			require.Equal(t, from+c.after, compact())
 		})
 	}
 }

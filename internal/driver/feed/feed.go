@@ -176,21 +176,16 @@ func (f *Feed) examine(t *part.Turn) {
 	}
 }
 
-// NoteExamined fails the waits for an examination that has failed, unless a compaction has overtaken it. The result is a record, as that
-// of NextRetention: a start could not repeat the examination after the next compaction.
-func (f *Feed) NoteExamined(t *part.Turn, e Examined) *proto.Retention {
+// NoteExamined fails the waits for an examination that has failed, unless a compaction has overtaken it.
+func (f *Feed) NoteExamined(t *part.Turn, e Examined) {
 	job := f.job
 	f.job = nil
 	switch {
 	case e.Err == nil:
 		f.repeats.Resolve(e.Finding)
-		if f.RetainedFrom(t) > 0 {
-			return f.record(t, t.Learned().Retention)
-		}
 	case job.Log.First == t.Log().FirstKept():
 		f.fail(t, job.Last, fmt.Errorf("raft: node %s cannot read entries %d to %d of its log: %w", t.ID(), job.First, job.Last, e.Err))
 	}
-	return nil
 }
 
 // fail ends the waits of the readers up to an index, and the requests for a retention.

@@ -17,6 +17,7 @@ type retention struct {
 	hasSessions bool        // the log may have repeats
 	recordedAt  proto.Index // what was applied and durable when the record was last made
 	recordedBy  uint64      // that change of the hard state
+	wasInDoubt  bool        // so the record lacks later repeats, which no start finds after a compaction
 	isLogged    bool        // a log line has said that it is lost
 	isGivenUp   bool        // its examination has failed, and is not repeated unasked
 }
@@ -75,6 +76,10 @@ func (f *Feed) NextRetention(t *part.Turn, lacksState bool) *proto.Retention {
 		if record := f.retain(t, e); record != nil {
 			return record
 		}
+	}
+	wasInDoubt := r.wasInDoubt
+	if r.wasInDoubt = f.repeats.Doubt().Last > 0; wasInDoubt && !r.wasInDoubt && f.RetainedFrom(t) > 0 {
+		return f.record(t, t.Learned().Retention)
 	}
 	r.endSaved(t, t.DurableChange(), nil)
 	isLost := f.IsRetentionLost(t)
@@ -135,7 +140,8 @@ func (f *Feed) SaveRepeats(t *part.Turn) *proto.Retention {
 // AddClaims appends the retention, and the requests for one.
 func (f *Feed) AddClaims(claims []part.Claim, t *part.Turn) []part.Claim {
 	if from := f.RetainedFrom(t); from > 0 {
-		if f.repeats.Doubt().Last >= from && !f.retention.isGivenUp { // their examination begins at an earlier snapshot
+		// The record ends where a doubt begins, and its examination needs the entries from an earlier snapshot on.
+		if f.repeats.Doubt().Last > 0 && !f.retention.isGivenUp {
 			from = t.Log().FirstKept()
 		}
 		claims = append(claims, part.Claim{After: from - 1, Kind: part.Promise})
