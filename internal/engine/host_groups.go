@@ -3,6 +3,7 @@ package engine
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"maps"
@@ -118,8 +119,19 @@ func (h *Host) sortedHomes() []*hostedHome {
 	return homes
 }
 
-// Delete is raft.Host.Delete.
+// Delete is raft.Host.Delete. It waits for a deletion that is under way, such as one whose caller has given up.
 func (h *Host) Delete(ctx context.Context, group proto.GroupID) error {
+	for {
+		if err := h.tryDelete(ctx, group); !errors.Is(err, proto.ErrChangeInProgress) {
+			return err
+		}
+		if err := h.Pause(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+func (h *Host) tryDelete(ctx context.Context, group proto.GroupID) error {
 	if err := h.awaitSettled(ctx, group); err != nil {
 		return err
 	}

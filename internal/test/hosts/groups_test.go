@@ -182,3 +182,17 @@ func TestReplicaIsNotDeletedUnderAView(t *testing.T) {
 		require.NoError(t, <-deleted)
 	})
 }
+
+func TestRepeatedDeleteWaitsForTheFirst(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		f.found(1)
+		require.NoError(t, f.node("c", 1).Stop(f.context()))
+		f.slowDisks(2 * heartbeat)
+		ctx, cancel := context.WithTimeout(t.Context(), heartbeat)
+		defer cancel()
+		require.ErrorContains(t, f.host("c").Delete(ctx, 1), "still deleting")
+		require.NoError(t, f.host("c").Delete(f.context(), 1))
+		require.Zero(t, f.host("c").Status().Groups)
+	})
+}
