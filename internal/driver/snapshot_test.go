@@ -399,6 +399,29 @@ func TestInheritedRetentionRisesWithEachChunk(t *testing.T) {
 	require.EqualValues(t, 100, r.core("b").Incoming().Next())
 }
 
+// Until it has applied an entry, a start does not know whether there are sessions.
+//
+// Scenario Y3.
+func TestEndOfARetentionKeepsWhatTheRecordKnows(t *testing.T) {
+	r := newRig(t, "a")
+	r.trailingEntries = 100
+	r.startAll()
+	r.elect("a")
+	r.propose("a", "x", "y", "z")
+	r.drain()
+	r.do("a", feed.RetainRequested{From: r.core("a").Log().Last(), Done: new(decision).end(t)})
+	r.wantSnapshot("a", new(decision).end(t))
+	r.pass(heartbeatInterval)
+	known := r.core("a").Snapshot().Index
+	r.crash("a")
+	r.restart("a")
+	r.elect("a")
+	r.do("a", feed.RetainRequested{Done: new(decision).end(t)})
+	r.drain()
+	require.Zero(t, r.core("a").Learned().Retention.From)
+	require.GreaterOrEqual(t, r.core("a").Learned().Retention.KnownUpTo, known)
+}
+
 // The examination of entries in doubt replays their sessions from an older snapshot, so it needs entries before the retained ones. The
 // record of the repeats ends where a doubt begins, so one before the retained entries counts too.
 //

@@ -103,11 +103,12 @@ func (f *Feed) retain(t *part.Turn, e RetainRequested) (record *proto.Retention)
 	return record
 }
 
-// record returns one with the request of another, and all that is known now. It keeps the repeats that a start has found.
+// record returns one with the request of another, and all that is known now. It keeps what a start has found about entries of the log,
+// because only the next applied entry shows whether there are sessions.
 func (f *Feed) record(t *part.Turn, of proto.Retention) *proto.Retention {
 	f.retention.recordedAt, f.retention.recordedBy = t.Finished(), t.LastChange()+1
 	var record proto.Retention
-	if of.From > 0 || f.retention.hasSessions || t.Learned().Retention.KnownUpTo > t.Applied {
+	if of.From > 0 || f.retention.hasSessions || t.Learned().Retention.KnownUpTo > t.Log().Compacted().Index {
 		record = f.repeats.Record(of.From, max(t.Log().Durable(), t.Snapshot().Index))
 	}
 	record.IsInherited, record.Idle = of.IsInherited, f.idle

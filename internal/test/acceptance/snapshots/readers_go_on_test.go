@@ -175,6 +175,7 @@ func TestReaderOfAGroupWithoutCommandsGoesOnAtANewMember(t *testing.T) {
 
 // Version 0.4.0 finds the repeats nowhere else, and would give the retention up.
 func TestCleanStopRecordsTheRepeatsBeforeItsCheckpoint(t *testing.T) {
+	fixture.PlainOnly(t, "it reads the storage of a node")
 	inFeedCluster(t, 1, fixture.DurableMachines(nil), func(t *testing.T, c *fixture.Cluster) {
 		require.NoError(t, c.Node("a").RetainLog(t.Context(), 1))
 		proposeTwice(c, 3)
