@@ -152,13 +152,14 @@ func (n *node) giveUp() {
 	}
 }
 
-// delete deletes a replica that has stopped. The machine may crash meanwhile.
+// delete deletes a replica that has stopped, whatever has become of the other copies. The machine may crash meanwhile.
 func (n *node) delete() {
 	m := n.host
 	if !m.isUsable() || m.shared.Tenant(n.group) == nil {
 		return
 	}
 	n.wasCounted = !n.lost
+	n.excuseLoss()
 	n.giveUp()
 	if !n.faultsOver && n.random.IntN(3) == 0 {
 		m.crashAtOperation(n.random.IntN(8), nil, m.upTo(electionTimeout))
