@@ -47,6 +47,9 @@ func (p Probe) Cached(index proto.Index) proto.Entries { return p.d.core.Log().F
 func (p Probe) Snapshot() proto.Index                  { return p.d.core.Snapshot().Index }
 func (p Probe) IsReceiving() bool                      { return p.d.core.Incoming() != nil }
 
+// UnsavedBytes returns how much of the disk the entries will take that are not written yet.
+func (p Probe) UnsavedBytes() int64 { return p.d.core.Log().BytesAfter(p.d.core.Log().Durable()) }
+
 // TermAt returns the term of an entry, or 0 if the log does not know it.
 func (p Probe) TermAt(index proto.Index) proto.Term {
 	term, _ := p.d.core.Log().Term(index)

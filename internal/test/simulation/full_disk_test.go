@@ -141,7 +141,7 @@ func (n *node) noteShortage() {
 	isShort := false
 	if n.settings.volumeBytes > 0 {
 		used, _ := n.disk.Used()
-		isShort = 3*(n.disk.Space("data").Total-used) < 2*n.settings.volumeBytes
+		isShort = 3*(n.disk.Space("data").Total-used-n.driver.UnsavedBytes()) < 2*n.settings.volumeBytes
 	}
 	if n.host != nil && !isShort {
 		isShort = n.host.isShortWith(int(n.replica.Probe().PendingBytes()))

@@ -154,6 +154,7 @@ func (m *hostMachine) checkInspection() {
 		switch {
 		case keepsDamage && store.IsDamage(err):
 		case n.isDamaged() || n.ticket != nil:
+		case err == nil && n.deferredTo > n.last && found.LastIndex == n.deferredTo: // a recovery would not wait for the entries before it
 		case n.durable.Incarnation == 0 && !errors.Is(err, proto.ErrNoData), n.last > 0 && (err != nil || found.LastIndex != n.last):
 			n.judge.Failf("offline tools see what a host sees", "%s has entries up to %d, and InspectDir returns %+v, %v", n.id, n.last, found, err)
 		}
