@@ -136,14 +136,15 @@ func (m *hostMachine) excusesLongLog(excess int64) bool {
 
 // Replicas that stop.
 
-// excusesKeptState holds if nothing proves that the group has the state of a replica. A recovery or a restore may have left some of it
-// behind. Or the group has removed the host, which has also lost its directory: that looks like a group that has begun anew.
 func (n *node) excusesKeptState(cause error) bool {
-	if n.kept == nil || !errors.Is(cause, proto.ErrOtherDisk) || !strings.Contains(cause.Error(), proto.KeepState) {
-		return false
-	}
-	isRecovered := slices.ContainsFunc(n.members.recovered, func(end proto.Index) bool { return n.kept.Index < end })
-	return n.excuse(unprovenState, isRecovered || n.wasForgotten && !n.hasTombstone)
+	return n.excuse(unprovenState, errors.Is(cause, proto.ErrOtherDisk) && strings.Contains(cause.Error(), proto.KeepState) && n.hasUnprovenState())
+}
+
+// hasUnprovenState reports whether nothing proves that the group has the state of a replica. A recovery or a restore may have left some of it
+// behind. Or the group has removed the host, which has also lost its directory: that looks like a group that has begun anew.
+func (n *node) hasUnprovenState() bool {
+	isLeftBehind := func(end proto.Index) bool { return n.kept.Index < end }
+	return n.kept != nil && (slices.ContainsFunc(n.members.recovered, isLeftBehind) || n.wasForgotten && !n.hasTombstone)
 }
 
 // excusesRefusedCreate holds if neither the Peers of a deleted replica nor the rosters of its host name a survivor of a recovery.
@@ -297,6 +298,7 @@ func (n *node) excusesUnreadiness() bool {
 		n.excuse(lostDisk, slices.ContainsFunc(n.nodes, (*node).awaitsItsDisk)) ||
 		n.excuse(ownReplica, n.isOutside() && (n.isCreated || n.driver == nil)) ||
 		n.excuse(unknownHolder, n.isOutside() && !slices.ContainsFunc(n.nodes, n.knowsAsHolder)) ||
+		n.excuse(unprovenState, n.isOutside() && n.last == 0 && n.hasUnprovenState()) ||
 		n.excuse(twinCluster, n.twin != nil) ||
 		n.excusesStandstill()
 }
