@@ -332,10 +332,12 @@ func (w *ward) excusesUnrest(p *patient) bool {
 }
 
 // excusesLateRecovery holds if the time for a new leader counts from when a sick one has last done a command promptly. Or a healthy
-// member has just taken over from one of lower priority, without a gap in the service.
+// member has just taken over from one of lower priority, without a gap in the service. Or a sick one has tried that once, because
+// nothing showed its illness while it followed.
 func (w *ward) excusesLateRecovery(p *patient) bool {
 	return w.excuse(lateIllness, w.world.Now() < p.servedSickAt+recoveryTime) ||
-		w.excuse(balancing, p.preferredAt == w.world.Now() && p.isServed())
+		w.excuse(balancing, p.preferredAt == w.world.Now() && p.isServed()) ||
+		w.excuse(idleIllness, w.hasThinStreams && w.world.Now() < p.triedUntil && p.isServed())
 }
 
 // excusesOutage holds if all were ready, and the others do not serve without a member that was stopped.

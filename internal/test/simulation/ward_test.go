@@ -267,6 +267,8 @@ type patient struct {
 	calmSince time.Duration
 
 	preferredAt   time.Duration // when a healthy member was last found to have taken over from one of lower priority
+	triedUntil    time.Duration // until then the first sick member that has done so is on trial
+	hasSickLed    bool
 	queued        int           // commands of the ward that waited when its load began
 	witnessFullAt time.Duration // when its witness was last full, for lack of healthy data members
 }
@@ -352,9 +354,14 @@ func (w *ward) isRestless(p *patient) bool {
 		m, _ := leader.driver.Configuration().Member(n.id)
 		return int(m.Priority)
 	}
-	if former != nil && w.isHealthy(leader) && priority(leader) > priority(former) {
+	switch {
+	case former == nil || priority(leader) <= priority(former):
+	case w.isHealthy(leader):
 		p.preferredAt = w.world.Now()
+	case !p.hasSickLed:
+		p.triedUntil = w.world.Now() + promptTime
 	}
+	p.hasSickLed = p.hasSickLed || !w.isHealthy(leader)
 	p.leader, p.term = leader, leader.driver.Term()
 	return former != nil || !p.isServed()
 }
