@@ -187,28 +187,23 @@ func TestSnapshotIsNeverAheadOfItsRate(t *testing.T) {
 }
 
 func TestSnapshotThatTheMajorityNeedsIgnoresTheRate(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c, leader, other, behind := startBehind(t, 2<<20, func(config *raft.Config) { config.SnapshotRate = 1 << 10 })
-		sent := chunksTo(c, behind)
-		c.Start(behind)
-		c.Eventually(convergeTime, "the first bytes", func() bool { return sent.Load() > 0 })
-		c.Kill(other)
-		began := time.Now()
-		c.Propose(leader, "needs both")
-		require.Less(t, time.Since(began), 2*electionTimeout)
-	})
+	requireRateIsLifted(t, func(c *fixture.Cluster, other raft.NodeID) { c.Kill(other) })
 }
 
 // The follower whose disk hangs still answers, and has all that is committed.
 func TestSnapshotIgnoresTheRateBesideAHungDisk(t *testing.T) {
+	requireRateIsLifted(t, func(c *fixture.Cluster, other raft.NodeID) { c.Disk(other).Stall() })
+}
+
+// requireRateIsLifted harms one follower while the other gets a slow snapshot, and requires a prompt commit.
+func requireRateIsLifted(t *testing.T, harm func(*fixture.Cluster, raft.NodeID)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, leader, other, behind := startBehind(t, 2<<20, func(config *raft.Config) { config.SnapshotRate = 1 << 10 })
 		sent := chunksTo(c, behind)
 		c.Start(behind)
 		c.Eventually(convergeTime, "the first bytes", func() bool { return sent.Load() > 0 })
-		c.Disk(other).Stall()
+		harm(c, other)
 		began := time.Now()
 		c.Propose(leader, "needs the snapshot")
 		require.Less(t, time.Since(began), 2*electionTimeout)
