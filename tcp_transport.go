@@ -222,5 +222,5 @@ func (t *TCPTransport) CallForward(ctx context.Context, peer NodeID, request *Fo
 
 // OpenAppendStream implements [AppendStreamer].
 func (t *TCPTransport) OpenAppendStream(peer NodeID, onResponse func(*AppendResponse), onClosed func(error)) AppendStream {
-	return t.inner.OpenStream(peer, onResponse, onClosed)
+	return t.inner.OpenStream(peer, onResponse, onClosed, nil)
 }

@@ -48,8 +48,7 @@ const (
 // TCPOptions are what the options of a raft.TCPTransport set.
 type TCPOptions struct {
 	rpc.Options
-	HasDialer bool // the user dials, and knows what addresses look like
-	Lookup    func(ctx context.Context, host string) ([]netip.Addr, error)
+	Lookup func(ctx context.Context, host string) ([]netip.Addr, error)
 }
 
 // NewTCP returns a transport with the default options, as configure has changed them.
@@ -123,26 +122,55 @@ func (t *TCP) CallAppend(ctx context.Context, peer proto.NodeID, request *proto.
 
 // CallSnapshot implements [Client].
 func (t *TCP) CallSnapshot(ctx context.Context, peer proto.NodeID, request *proto.InstallSnapshot) (*proto.SnapshotResponse, error) {
-	call := rpc.Call{Peer: string(peer), Kind: kindSnapshot, Bulk: true, Size: len(request.Data), Request: request}
-	return callTCP(ctx, t, call, new(proto.SnapshotResponse))
+	return callTCP(ctx, t, snapshotCall(peer, request), new(proto.SnapshotResponse))
+}
+
+func snapshotCall(peer proto.NodeID, request *proto.InstallSnapshot) rpc.Call {
+	return rpc.Call{Peer: string(peer), Kind: kindSnapshot, Bulk: true, Size: len(request.Data), Request: request}
 }
 
 // CallForward implements [Client].
 func (t *TCP) CallForward(ctx context.Context, peer proto.NodeID, request *proto.ForwardRequest) (*proto.ForwardResponse, error) {
+	return callTCP(ctx, t, forwardCall(peer, request), new(proto.ForwardResponse))
+}
+
+func forwardCall(peer proto.NodeID, request *proto.ForwardRequest) rpc.Call {
 	size := len(request.Payload)
 	call := rpc.Call{Peer: string(peer), Kind: kindForward, Bulk: size > largeForward, Size: size, Request: request}
 	call.Quiet = request.Kind == proto.ForwardStatus || proto.IsForHost(request) || request.Kind == proto.ForwardProbe // these also go to nodes that were removed long ago
-	return callTCP(ctx, t, call, new(proto.ForwardResponse))
+	return call
 }
 
-// callTCP makes a call, and returns the response or an error. The timeout bounds it, unless it
-// may wait for a disk or a majority and ctx has a deadline.
+// callPatiently makes the call for a request that may be large. It reports false for others, and makes no call.
+func (t *TCP) callPatiently(ctx context.Context, peer proto.NodeID, request proto.PeerRequest, p rpc.Patience) (_ proto.PeerResponse, isMade bool, _ error) {
+	var call rpc.Call
+	switch r := request.(type) {
+	case *proto.InstallSnapshot:
+		call = snapshotCall(peer, r)
+		call.Response = new(proto.SnapshotResponse)
+	case *proto.ForwardRequest:
+		call = forwardCall(peer, r)
+		call.Response = new(proto.ForwardResponse)
+	default:
+		return nil, false, nil
+	}
+	call.Patience = p
+	if err := t.Connections.Call(ctx, call); err != nil {
+		return nil, true, err
+	}
+	return call.Response.(proto.PeerResponse), true, nil
+}
+
+// callTCP makes a call, and returns the response or an error. The timeout bounds the answer to a small request. One that
+// may be large, or wait for a disk or a majority, has the deadline of ctx. Without one, its timeout runs from its last progress.
 func callTCP[Response rpc.Message](ctx context.Context, t *TCP, call rpc.Call, response Response) (Response, error) {
-	mayWait := call.Bulk || call.Kind == kindForward
-	if _, hasDeadline := ctx.Deadline(); !mayWait || !hasDeadline {
+	switch _, hasDeadline := ctx.Deadline(); {
+	case !call.Bulk && call.Kind != kindForward:
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, t.options.Timeout)
 		defer cancel()
+	case !hasDeadline:
+		call.Patience.Timeout = t.options.Timeout
 	}
 	call.Response = response
 	if err := t.Connections.Call(ctx, call); err != nil {
@@ -170,8 +198,9 @@ func (t *TCP) start(peer proto.NodeID, request proto.PeerRequest, timeout time.D
 	default:
 		return false
 	}
+	call.Patience.Timeout = timeout
 	response := call.Response.(proto.PeerResponse)
-	return t.Connections.Start(call, timeout, func(err error) {
+	return t.Connections.Start(call, func(err error) {
 		if err != nil {
 			done(nil, err)
 			return
@@ -180,9 +209,10 @@ func (t *TCP) start(peer proto.NodeID, request proto.PeerRequest, timeout time.D
 	})
 }
 
-// OpenStream opens an append stream.
-func (t *TCP) OpenStream(peer proto.NodeID, onResponse func(*proto.AppendResponse), onClosed func(error)) Stream {
-	return tcpStream{t.Connections.OpenStream(string(peer), kindStreamedAppend, func(response rpc.Message) { onResponse(response.(*proto.AppendResponse)) }, onClosed)}
+// OpenStream opens an append stream. onProgress may be nil, see [rpc.Transport.OpenStream].
+func (t *TCP) OpenStream(peer proto.NodeID, onResponse func(*proto.AppendResponse), onClosed func(error), onProgress func()) Stream {
+	answered := func(response rpc.Message) { onResponse(response.(*proto.AppendResponse)) }
+	return tcpStream{t.Connections.OpenStream(string(peer), kindStreamedAppend, answered, onClosed, onProgress)}
 }
 
 // tcpStream is an [Stream].

@@ -88,6 +88,22 @@ func (t *Transport) Call(ctx context.Context, peer proto.NodeID, request proto.P
 	return response, guard.Error(err)
 }
 
+// CallWithin is Call with a timeout. If the transport knows that the request is still on its way, the timeout begins anew,
+// and onProgress is called unless it is nil.
+func (t *Transport) CallWithin(ctx context.Context, peer proto.NodeID, request proto.PeerRequest, timeout time.Duration, onProgress func()) (proto.PeerResponse, error) {
+	if t.parts.IsBareTCP {
+		if response, isMade, err := t.parts.TCP.callPatiently(ctx, peer, request, rpc.Patience{Timeout: timeout, OnProgress: onProgress}); isMade {
+			return response, err
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return t.Call(ctx, peer, request)
+}
+
+// ReportsLosses reports whether a call whose request or answer is lost ends with an error by itself.
+func (t *Transport) ReportsLosses() bool { return t.parts.IsBareTCP }
+
 // Start is Call without a goroutine, where that is possible. If it returns true, it calls done exactly once. Otherwise it
 // has sent nothing.
 func (t *Transport) Start(peer proto.NodeID, request proto.PeerRequest, timeout time.Duration, done proto.Responder) bool {
@@ -102,10 +118,10 @@ func (t *Transport) BackOffError(peer proto.NodeID, isBulk bool) error {
 	return t.parts.TCP.Connections.BackOffError(rpc.Call{Peer: string(peer), Bulk: isBulk})
 }
 
-// OpenStream opens an append stream.
-func (t *Transport) OpenStream(peer proto.NodeID, onResponse func(*proto.AppendResponse), onClosed func(error)) Stream {
+// OpenStream opens an append stream. onProgress is called if the transport knows that a request is still on its way.
+func (t *Transport) OpenStream(peer proto.NodeID, onResponse func(*proto.AppendResponse), onClosed func(error), onProgress func()) Stream {
 	if t.parts.IsBareTCP {
-		return t.parts.OpenStream(peer, onResponse, onClosed)
+		return t.parts.TCP.OpenStream(peer, onResponse, onClosed, onProgress)
 	}
 	s := &guardedStream{transport: t}
 	_ = t.do(func() {

@@ -65,10 +65,6 @@ const (
 	// A frame is allocated in one piece up to eagerBytes; a longer one grows
 	// as its bytes arrive, so that a length field alone costs a bounded amount.
 	eagerBytes = 4 << 20
-
-	// pieceBytes is how much of a frame must arrive between two calls of
-	// Gate.Extend.
-	pieceBytes = 64 << 10
 )
 
 // ErrFrameTooLarge is returned by EndFrame for a body that no frame can hold.
@@ -117,7 +113,6 @@ func EndFrame(dst []byte, start int, known Part) error {
 // Gate holds the limits and hooks that apply to reading frames. Its functions may be nil.
 type Gate struct {
 	Limit   int                   // the longest length accepted; 0 means MaxFrame
-	Extend  func() error          // called before each read that may block, to move a deadline
 	Reserve func(bytes int) error // called before the memory for a body is allocated; may wait
 	Release func(bytes int)       // cancels a reservation if the rest of the frame does not come
 	Scratch []byte                // takes the bodies that fit into its capacity, each until the next frame is read
@@ -127,9 +122,6 @@ type Gate struct {
 // unless it is in Gate.Scratch, and its reservation. If the stream ends between two frames, ReadFrame returns io.EOF. Errors about
 // invalid bytes match ErrMalformed.
 func ReadFrame(r *bufio.Reader, gate *Gate) (body []byte, sum uint32, err error) {
-	if err := gate.extend(r, headerBytes); err != nil {
-		return nil, 0, err
-	}
 	header, err := r.Peek(headerBytes)
 	switch {
 	case err == io.EOF && len(header) > 0:
@@ -177,10 +169,7 @@ func readBody(r *bufio.Reader, size int, gate *Gate) ([]byte, error) {
 		if len(body) == cap(body) {
 			body = append(make([]byte, 0, min(size, 2*cap(body))), body...)
 		}
-		piece := body[len(body):min(len(body)+pieceBytes, cap(body))]
-		if err := gate.extend(r, len(piece)); err != nil {
-			return nil, err
-		}
+		piece := body[len(body):cap(body)]
 		if _, err := io.ReadFull(r, piece); err == io.EOF {
 			return nil, io.ErrUnexpectedEOF
 		} else if err != nil {
@@ -189,13 +178,6 @@ func readBody(r *bufio.Reader, size int, gate *Gate) ([]byte, error) {
 		body = body[:len(body)+len(piece)]
 	}
 	return body, nil
-}
-
-func (g *Gate) extend(r *bufio.Reader, bytes int) error {
-	if g.Extend == nil || r.Buffered() >= bytes {
-		return nil
-	}
-	return g.Extend()
 }
 
 // ParseBody splits the body of a frame. The message aliases it.

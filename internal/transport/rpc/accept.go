@@ -78,7 +78,7 @@ func (t *Transport) accept(listener net.Listener, service *service) {
 // serve is the goroutine of one inbound connection, from its handshake on.
 func (t *Transport) serve(socket net.Conn, service *service) {
 	defer t.discard(socket)
-	secured, reader, hello, err := t.receiveHello(socket, service)
+	secured, hello, err := t.receiveHello(socket, service)
 	if err != nil {
 		if t.ctx.Err() != nil || errors.Is(err, io.EOF) { // a port scan, a health check
 			return
@@ -92,7 +92,7 @@ func (t *Transport) serve(socket net.Conn, service *service) {
 		return
 	}
 	t.stats.accepted.Add(1)
-	c := newConn(t, secured, socket, reader, hello.Purpose, hello.Timeout)
+	c := newConn(t, secured, hello.Purpose, hello.Timeout)
 	c.peer, c.address = hello.From, socket.RemoteAddr().String()
 	service.local.Logger.Debug("accepted a connection", zap.String("peer", hello.From), zap.Stringer("remote", socket.RemoteAddr()))
 	t.reportPlainText(c)

@@ -22,7 +22,7 @@ func (t *Transport) AwaitEnd(ctx context.Context, peer string, incarnation uint6
 		if c := t.identify(ctx, peer, incarnation); c != nil && c.awaitEnd(ctx) {
 			last, pause = c, minBackOff
 		}
-		if last != nil && last.isClosedByPeer() && t.peerClosedInbound(ctx, peer) && t.isRefused(ctx, peer, last.address) {
+		if last != nil && last.isClosedByPeer() && t.peerClosedInbound(ctx, peer) && t.isRefused(ctx, last) {
 			return true
 		}
 		select {
@@ -41,9 +41,9 @@ func (t *Transport) identify(ctx context.Context, peer string, incarnation uint6
 	if err != nil {
 		return nil
 	}
-	c, err := link.connection(ctx, false)
+	c, err := link.connection(ctx, false, 0)
 	var answer identifyMessage
-	if err != nil || c.call(ctx, kindIdentify, new(identifyMessage), &answer, 0) != nil || answer.incarnation != incarnation && incarnation != AnyIncarnation {
+	if err != nil || c.call(ctx, &Call{Kind: kindIdentify, Request: new(identifyMessage), Response: &answer}) != nil || answer.incarnation != incarnation && incarnation != AnyIncarnation {
 		return nil
 	}
 	return c
@@ -90,17 +90,21 @@ func (t *Transport) inboundFrom(peer string) *conn {
 	return nil
 }
 
-// isRefused reports whether nothing listens at an address. It makes a few attempts, because an exiting
+// isRefused reports whether nothing listens where a connection led. It makes a few attempts, because an exiting
 // process may close its listener last, which resets the connections accepted meanwhile.
-func (t *Transport) isRefused(ctx context.Context, peer, address string) bool {
+func (t *Transport) isRefused(ctx context.Context, last *conn) bool {
+	to := destination{last.peer, last.address, last.address, wire.PurposeControl}
+	if !t.options.HasDialer { // the other addresses of a name say nothing about this process, and may be slow to say it
+		to.dialed = last.raw.RemoteAddr().String()
+	}
 	for range 3 {
-		c, err := t.dial(ctx, peer, address, wire.PurposeControl)
+		c, err := t.dial(ctx, to)
 		if err == nil {
-			t.discard(c.raw)
+			t.discard(c.raw.Conn)
 			return false
 		}
 		if sockets.IsRefused(err) {
-			return t.inboundFrom(peer) == nil
+			return t.inboundFrom(last.peer) == nil
 		}
 	}
 	return false

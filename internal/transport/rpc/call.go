@@ -19,6 +19,7 @@ type Call struct {
 	Size     int  // bytes of the large part of the request
 	Request  Message
 	Response Message // the response is decoded into it
+	Patience Patience
 }
 
 func (call *Call) purpose() uint64 {
@@ -34,28 +35,26 @@ func (t *Transport) Call(ctx context.Context, call Call) error {
 	if err != nil {
 		return err
 	}
-	c, err := link.connection(ctx, call.Quiet)
+	c, err := link.connection(ctx, call.Quiet, call.Patience.Timeout)
 	if err != nil {
 		return t.errs.NotSent(call.Peer, link.address, err)
 	}
-	return c.call(ctx, call.Kind, call.Request, call.Response, call.Size)
+	return c.call(ctx, &call)
 }
 
 // Start sends a request without blocking a goroutine until the response. It returns false
 // and sends nothing if no connection exists or its queue is full. Otherwise it calls done
-// once, at the latest soon after the timeout.
-func (t *Transport) Start(call Call, timeout time.Duration, done func(error)) bool {
+// once.
+func (t *Transport) Start(call Call, done func(error)) bool {
 	link, err := t.link(call.Peer, call.purpose())
 	if err != nil {
 		return false
 	}
-	link.mu.Lock()
-	c := link.conn
-	link.mu.Unlock()
+	c := link.current()
 	if c == nil {
 		return false
 	}
-	pending := &pendingCall{kind: call.Kind, response: call.Response, notify: done, deadline: time.Now().Add(timeout)}
+	pending := &pendingCall{kind: call.Kind, response: call.Response, patience: call.Patience, notify: done}
 	_, err = c.request(pending, call.Request, call.Size+messageOverhead)
 	return err == nil
 }
@@ -77,17 +76,19 @@ func (t *Transport) BackOffError(call Call) error {
 
 // pendingCall is a request without a response so far.
 type pendingCall struct {
-	state    atomic.Int32 // callQueued, then one of the others
+	state    atomic.Int32  // callQueued, then one of the others
+	frame    atomic.Uint64 // its number on the connection, from 1; 0 while it is queued
 	kind     uint64
 	response Message
+	deadline time.Time // zero: none; guarded by conn.mu
+	patience Patience
 
 	// For Call: done is closed once err is set.
 	done chan struct{}
 	err  error
 
 	// For Start: notify is called, at the latest soon after the deadline.
-	notify   func(error)
-	deadline time.Time
+	notify func(error)
 
 	// For Stream.Send: position counts the requests of the stream.
 	stream   *Stream
@@ -127,7 +128,8 @@ func (c *conn) enqueueRequest(call *pendingCall, body Message, size int) (id uin
 	if err == nil {
 		c.lastID = id
 		c.calls[id] = call
-		if call.notify != nil {
+		if call.patience.Timeout > 0 {
+			call.deadline = time.Now().Add(call.patience.Timeout)
 			c.expireAt(call.deadline)
 		}
 	}
@@ -135,9 +137,9 @@ func (c *conn) enqueueRequest(call *pendingCall, body Message, size int) (id uin
 }
 
 // call sends a request and waits for its response or the end of ctx.
-func (c *conn) call(ctx context.Context, kind uint64, request, response Message, payload int) error {
-	call := &pendingCall{kind: kind, response: response, done: make(chan struct{})}
-	id, err := c.request(call, request, payload+messageOverhead)
+func (c *conn) call(ctx context.Context, asked *Call) error {
+	call := &pendingCall{kind: asked.Kind, response: asked.Response, patience: asked.Patience, done: make(chan struct{})}
+	id, err := c.request(call, asked.Request, asked.Size+messageOverhead)
 	if err != nil {
 		return c.transport.errs.NotSent(c.peer, c.address, err)
 	}
@@ -172,6 +174,9 @@ func (c *conn) timeoutError(call *pendingCall, cause error) error {
 func (c *conn) receiveResponse(f *Frame) error {
 	defer c.release(len(f.Body))
 	if f.Kind == kindAlive {
+		if f.ID > 0 {
+			c.receiveReceipt(f.ID)
+		}
 		return nil
 	}
 	c.mu.Lock()
@@ -272,7 +277,7 @@ func (c *conn) expireAt(deadline time.Time) {
 	c.expiresAt = deadline
 }
 
-// expire ends started calls whose deadline has passed. conn.end waits for it.
+// expire ends the calls whose deadline has passed. conn.end waits for it.
 func (c *conn) expire() {
 	now := time.Now()
 	var late []*pendingCall
@@ -286,7 +291,7 @@ func (c *conn) expire() {
 	c.expiresAt = time.Time{}
 	for id, call := range c.calls {
 		switch {
-		case call.notify == nil:
+		case call.deadline.IsZero():
 		case call.deadline.After(now):
 			c.expireAt(now.Add(max(call.deadline.Sub(now), expiryStep)))
 		default:

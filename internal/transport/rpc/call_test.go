@@ -119,7 +119,7 @@ func TestCauseOfABreakIsNotTheOutcomeOfOthers(t *testing.T) {
 		assert.ErrorContains(t, err, "a third request")
 	}
 	// A request on the broken connection is certainly not sent.
-	err := c.call(testenv.Context(t), kindHeartbeat, new(testMessage), new(testMessage), 0)
+	err := c.call(testenv.Context(t), &Call{Kind: kindHeartbeat, Request: new(testMessage), Response: new(testMessage)})
 	assert.ErrorIs(t, err, errNotSent)
 	assert.ErrorContains(t, err, "a third request")
 }
@@ -190,7 +190,8 @@ func TestCloseWaitsForTimeoutCallbacks(t *testing.T) {
 	entered, stop := make(chan bool), make(chan bool)
 	var left atomic.Bool
 	call := Call{Peer: b.local.ID, Kind: kindHeartbeat, Request: &testMessage{From: "a", Number: 9}, Response: new(testMessage)}
-	require.True(t, a.Start(call, time.Millisecond, func(error) {
+	call.Patience.Timeout = time.Millisecond
+	require.True(t, a.Start(call, func(error) {
 		close(entered)
 		<-stop
 		left.Store(true)

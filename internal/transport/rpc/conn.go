@@ -21,7 +21,7 @@ import (
 // protocol. Requests go from the side that dialed to the side that accepted. A response has the id of its
 // request, and its kind plus kindResponse. An error has the id and [code, text].
 const (
-	kindAlive    = 0  // a keep-alive, sent on an idle connection
+	kindAlive    = 0  // a keep-alive, sent on an idle connection; with an id it is a receipt, see progress.go
 	kindIdentify = 30 // a request for the incarnation of the peer, which this package answers
 	kindResponse = 32
 	kindError    = 64
@@ -35,7 +35,7 @@ type Message interface {
 
 const (
 	readBuffer = 16 << 10 // larger pieces of a frame bypass it
-	writePiece = 64 << 10 // what a peer must accept before each deadline; small frames gather up to it
+	writePiece = 64 << 10 // small frames gather up to it
 	keepBuffer = 2 << 20  // a larger write buffer is freed after use
 
 	// smallFrame is the largest frame that takes nothing from the receive
@@ -68,6 +68,9 @@ const (
 	// streamTurn is how many bytes of one stream are written before the frames that were queued after them.
 	streamTurn = 256 << 10
 
+	// handshakeTimeouts bounds the handshake. TLS takes one round trip or two, and the hello one more.
+	handshakeTimeouts = 3
+
 	// expiryStep is the least pause between two searches for late calls, because each visits all calls.
 	expiryStep = 2 * time.Millisecond
 )
@@ -83,20 +86,19 @@ var (
 // socket accepts it at once. That saves a wake-up.
 type conn struct {
 	// Immutable after newConn.
-	transport   *Transport
-	socket      net.Conn // read and written
-	raw         net.Conn // below TLS, whose Close may block on a write; this is the one to close
-	reader      *bufio.Reader
-	peer        string
-	address     string
-	bulk        bool
-	maxIdle     time.Duration   // something is written at least this often
-	inbound     bool            // set by serve
-	ctx         context.Context // of handlers; ends when the connection breaks
-	cancel      context.CancelFunc
-	hasReceived atomic.Bool // a frame has arrived
-	wake        chan struct{}
-	ended       chan struct{} // closed once it is broken and has delivered all that it read
+	transport *Transport
+	line
+	peer    string
+	address string
+	bulk    bool
+	maxIdle time.Duration   // something is written at least this often
+	inbound bool            // set by serve
+	ctx     context.Context // of handlers; ends when the connection breaks
+	cancel  context.CancelFunc
+	wake    chan struct{}
+	ended   chan struct{} // closed once it is broken and has delivered all that it read
+
+	framesRead uint64 // only the reader uses it
 
 	// Inbound only.
 	handlers sync.WaitGroup
@@ -112,18 +114,26 @@ type conn struct {
 	failure error       // why it broke; nil while it works
 
 	// Outbound only.
-	lastID    uint64
-	calls     map[uint64]*pendingCall // queued or sent, without a response; nil after end
-	streams   map[*Stream]struct{}
-	expiry    *time.Timer    // runs expire; nil before the first started call
-	expiresAt time.Time      // when expiry fires; zero: it is not set
-	expiring  sync.WaitGroup // Add is called with mu held
+	lastID      uint64
+	idAtReceipt uint64                  // lastID when the last receipt came
+	calls       map[uint64]*pendingCall // queued or sent, without a response; nil after end
+	streams     map[*Stream]struct{}
+	expiry      *time.Timer    // runs expire; nil before the first call with a deadline
+	expiresAt   time.Time      // when expiry fires; zero: it is not set
+	expiring    sync.WaitGroup // Add is called with mu held
+}
+
+// line is a socket with the layers that the handshake has put on it.
+type line struct {
+	raw    *intake  // below TLS, whose Close may block on a write; this is the one to close
+	socket net.Conn // the one to write
+	reader *bufio.Reader
 }
 
 // newConn returns a connection. peerTimeout is in microseconds; 0: not known.
-func newConn(t *Transport, socket, raw net.Conn, reader *bufio.Reader, purpose, peerTimeout uint64) *conn {
+func newConn(t *Transport, l line, purpose, peerTimeout uint64) *conn {
 	c := &conn{
-		transport: t, socket: socket, raw: raw, reader: reader,
+		transport: t, line: l,
 		bulk:    purpose == wire.PurposeBulk,
 		maxIdle: keepAliveInterval(t.options.Timeout, peerTimeout),
 		wake:    make(chan struct{}, 1),
@@ -140,13 +150,10 @@ func newConn(t *Transport, socket, raw net.Conn, reader *bufio.Reader, purpose, 
 		c.bounds = [...]callBound{Urgent: {maxCalls: maxSharedCalls}, Bulk: {maxCalls: maxSharedCalls}, Forwarded: {maxCalls: maxSharedCalls}}
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
-	c.frames.conn = c
-	direct := sockets.NewDirectWriter(socket)
+	c.raw.conn, c.frames.conn, c.frames.direct = c, c, sockets.NewDirectWriter(c.socket)
 	// The race detector does not understand vectored writes, and reports false races.
-	c.frames.isSocket = direct != nil && !sockets.RaceDetection
-	if socket.SetWriteDeadline(time.Time{}) == nil { // clears the deadline of the handshake
-		c.frames.direct = direct
-	}
+	c.frames.isSocket = c.frames.direct != nil && !sockets.RaceDetection
+	_ = c.socket.SetWriteDeadline(time.Time{}) // that of the handshake; a socket that refuses this fails its next write too
 	return c
 }
 
@@ -196,9 +203,7 @@ func (c *conn) readFrames(receive func(*Frame) error) error {
 	defer writer.Wait()
 
 	t := c.transport
-	silence := max(t.options.Timeout, minTimeout) * 3 / 2
 	gate := wire.Gate{
-		Extend: func() error { return c.socket.SetReadDeadline(time.Now().Add(silence)) },
 		Reserve: func(bytes int) error {
 			if c.charge(bytes) > 0 && !t.budget.Acquire(c.ctx.Done(), bytes) {
 				return net.ErrClosed
@@ -216,7 +221,7 @@ func (c *conn) readFrames(receive func(*Frame) error) error {
 		if f.Body, f.Sum, err = wire.ReadFrame(c.reader, &gate); err != nil {
 			break
 		}
-		c.hasReceived.Store(true)
+		c.framesRead++
 		t.stats.framesReceived.Add(1)
 		t.stats.bytesReceived.Add(uint64(len(f.Body) + 8))
 		if f.Kind, f.ID, f.Message, err = wire.ParseBody(f.Body); err != nil {
@@ -232,7 +237,7 @@ func (c *conn) readFrames(receive func(*Frame) error) error {
 	case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF):
 		err = errClosedByPeer
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		err = fmt.Errorf("nothing or too little was heard from the peer for %v: %w", silence, err)
+		err = fmt.Errorf("nothing was heard from the peer for %v: %w", c.silence(), err)
 	case errors.Is(err, wire.ErrMalformed) || errors.Is(err, t.errs.InvalidMessage):
 		t.stats.malformedFrames.Add(1)
 	}

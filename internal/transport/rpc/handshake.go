@@ -16,13 +16,14 @@ import (
 
 // receiveHello does the accepting side's part of the handshake. It returns the hello together
 // with an error if it has read one.
-func (t *Transport) receiveHello(socket net.Conn, service *service) (net.Conn, *bufio.Reader, *wire.Hello, error) {
-	if err := socket.SetDeadline(time.Now().Add(t.options.Timeout)); err != nil {
-		return nil, nil, nil, err
+func (t *Transport) receiveHello(socket net.Conn, service *service) (line, *wire.Hello, error) {
+	if err := socket.SetDeadline(time.Now().Add(handshakeTimeouts * t.options.Timeout)); err != nil {
+		return line{}, nil, err
 	}
-	secured, source, err := t.secureInbound(socket)
+	raw := &intake{Conn: socket}
+	secured, source, err := t.secureInbound(raw)
 	if err != nil {
-		return nil, nil, nil, fmt.Errorf("handshake: %w", err)
+		return line{}, nil, fmt.Errorf("handshake: %w", err)
 	}
 	reader := bufio.NewReaderSize(source, readBuffer)
 	hello, err := wire.ReadHello(reader)
@@ -34,7 +35,7 @@ func (t *Transport) receiveHello(socket net.Conn, service *service) (net.Conn, *
 			_ = socket.SetWriteDeadline(time.Now().Add(t.options.Timeout)) // the earlier deadline may have passed
 			refuse(secured, &wire.Refusal{Code: t.errs.Code(t.errs.InvalidMessage), Reason: err.Error()})
 		}
-		return nil, nil, nil, fmt.Errorf("handshake: %w", err)
+		return line{}, nil, fmt.Errorf("handshake: %w", err)
 	}
 	version, err := t.checkHello(hello, &service.local)
 	if wrong := t.checkSender(secured, hello.From); wrong != nil {
@@ -42,28 +43,29 @@ func (t *Transport) receiveHello(socket net.Conn, service *service) (net.Conn, *
 	}
 	if err != nil {
 		refuse(secured, &wire.Refusal{Code: t.errs.Code(err), Reason: err.Error()})
-		return nil, nil, hello, err
+		return line{}, hello, err
 	}
 	welcome := wire.Welcome{Version: version, Incarnation: t.incarnation.Load(), Timeout: uint64(t.options.Timeout.Microseconds())}
 	if _, err := secured.Write(welcome.Append(nil)); err != nil {
-		return nil, nil, hello, err
+		return line{}, hello, err
 	}
-	return secured, reader, hello, nil
+	return line{raw, secured, reader}, hello, nil
 }
 
 // secureInbound makes the TLS handshake, unless the connection may do without. It returns the connection to use, and
 // what to read the peer's bytes from.
-func (t *Transport) secureInbound(socket net.Conn) (secured, source net.Conn, err error) {
+func (t *Transport) secureInbound(raw *intake) (secured, source net.Conn, err error) {
+	socket := raw.Conn
 	config, err := t.connectionTLS()
 	if err != nil || config == nil {
-		return socket, socket, err
+		return socket, raw, err
 	}
-	isTLS, replay, err := peekTLS(socket)
+	isTLS, replay, err := peekTLS(raw)
 	switch {
 	case err != nil || !isTLS && t.options.PlainText:
 		return socket, replay, err
 	case !isTLS:
-		refuse(socket, &wire.Refusal{Code: t.errs.Code(t.errs.WrongNode), Reason: "this node speaks TLS, the peer does not"})
+		refuse(socket, &wire.Refusal{Code: t.errs.Code(t.errs.WrongNode), Reason: "it speaks TLS, and was dialed in plain text: give both nodes WithKey or WithTLS"})
 		return nil, nil, errors.New("peer does not speak TLS, this node does")
 	}
 	session := tls.Server(replay, acceptTLS(config))
@@ -143,48 +145,47 @@ func linger(conn net.Conn) {
 }
 
 // sendHello does the dialing side's part of the handshake, in plain text if config is nil.
-func (t *Transport) sendHello(
-	ctx context.Context, socket net.Conn, config *tls.Config, peer, address string, purpose uint64,
-) (net.Conn, *bufio.Reader, *wire.Welcome, error) {
+func (t *Transport) sendHello(ctx context.Context, socket net.Conn, config *tls.Config, to destination) (line, *wire.Welcome, error) {
 	deadline, _ := ctx.Deadline()
 	if err := socket.SetDeadline(deadline); err != nil {
-		return nil, nil, nil, err
+		return line{}, nil, err
 	}
 	if err := t.options.checkLoopback(socket.RemoteAddr()); err != nil {
-		return nil, nil, nil, err
+		return line{}, nil, err
 	}
-	secured := socket
+	raw := &intake{Conn: socket}
+	secured, source := socket, net.Conn(raw)
 	if config != nil {
-		session := tls.Client(socket, t.options.dialTLS(config, peer, address))
+		session := tls.Client(raw, t.options.dialTLS(config, to.peer, to.address))
 		err := shakeHands(ctx, session)
 		if header, ok := errors.AsType[tls.RecordHeaderError](err); ok && header.Conn != nil { // set only for the first record
 			err = errPeerSpeaksNoTLS
 		}
 		if err != nil {
-			return nil, nil, nil, fmt.Errorf("handshake: %w", t.options.explainTLS(err))
+			return line{}, nil, fmt.Errorf("handshake: %w", t.options.explainTLS(err))
 		}
-		secured = session
+		secured, source = session, session
 	}
 	local := &t.service.Load().local
 	hello := wire.Hello{
 		MinVersion: wire.MinVersion, MaxVersion: wire.MaxVersion,
-		Fingerprint: local.Fingerprint, From: local.ID, To: peer,
-		Incarnation: t.incarnation.Load(), Purpose: purpose, Timeout: uint64(t.options.Timeout.Microseconds()),
+		Fingerprint: local.Fingerprint, From: local.ID, To: to.peer,
+		Incarnation: t.incarnation.Load(), Purpose: to.purpose, Timeout: uint64(t.options.Timeout.Microseconds()),
 	}
 	if _, err := secured.Write(hello.Append(nil)); err != nil {
-		return nil, nil, nil, fmt.Errorf("handshake: %w", err)
+		return line{}, nil, fmt.Errorf("handshake: %w", err)
 	}
-	reader := bufio.NewReaderSize(secured, readBuffer)
+	reader := bufio.NewReaderSize(source, readBuffer)
 	welcome, err := wire.ReadWelcome(reader)
 	switch {
 	case errors.Is(err, io.EOF):
-		return nil, nil, nil, errors.New("handshake: the peer closed the connection without answering")
+		return line{}, nil, errors.New("handshake: the peer closed the connection without answering")
 	case err != nil:
-		return nil, nil, nil, fmt.Errorf("handshake: %w", t.options.explainTLS(err)) // under TLS 1.3 the peer checks this side's certificate only now
+		return line{}, nil, fmt.Errorf("handshake: %w", t.options.explainTLS(err)) // under TLS 1.3 the peer checks this side's certificate only now
 	case welcome.Version < wire.MinVersion || welcome.Version > wire.MaxVersion:
-		return nil, nil, nil, fmt.Errorf("handshake: the peer chose version %d of the protocol, which this node does not speak", welcome.Version)
+		return line{}, nil, fmt.Errorf("handshake: the peer chose version %d of the protocol, which this node does not speak", welcome.Version)
 	}
-	return secured, reader, welcome, nil
+	return line{raw, secured, reader}, welcome, nil
 }
 
 // shakeHands makes the TLS handshake, which calls the functions in the application's config.

@@ -235,12 +235,17 @@ func awaitLine(t *testing.T, n *node, message string) map[string]any {
 // startPipePair starts two nodes with separate timeouts, for a synctest bubble.
 func startPipePair(t *testing.T, timeoutA, timeoutB time.Duration, options ...option) (a, b *node, network *testenv.PipeNetwork) {
 	network = testenv.NewPipeNetwork()
+	a, b = startPairOn(t, network, timeoutA, timeoutB, options...)
+	return a, b, network
+}
+
+func startPairOn(t *testing.T, network *testenv.PipeNetwork, timeoutA, timeoutB time.Duration, options ...option) (a, b *node) {
 	peers := map[string]string{"a": "a:1", "b": "b:1"}
 	begin := func(id string, timeout time.Duration) *node {
 		o := testOptions(timeout, append([]option{withListener(network.Listen(peers[id])), withDialer(network.Dialer(id))}, options...)...)
 		return start(t, peers, Node{ID: id, Address: peers[id], Fingerprint: [16]byte{1}, Incarnation: 7}, o)
 	}
-	return begin("a", timeoutA), begin("b", timeoutB), network
+	return begin("a", timeoutA), begin("b", timeoutB)
 }
 
 // call sends a request from n, and returns the response.
@@ -271,7 +276,7 @@ func (n *node) connectBoth(t *testing.T, to *node) {
 func (n *node) start(to *node, kind uint64, timeout time.Duration, request testMessage) (ended chan error, started bool) {
 	request.From = n.local.ID
 	response, ended := new(testMessage), make(chan error, 2)
-	started = n.Start(Call{Peer: to.local.ID, Kind: kind, Request: &request, Response: response}, timeout, func(err error) {
+	started = n.Start(Call{Peer: to.local.ID, Kind: kind, Request: &request, Response: response, Patience: Patience{Timeout: timeout}}, func(err error) {
 		if err == nil && response.Number != request.Number {
 			err = io.ErrUnexpectedEOF
 		}
@@ -284,7 +289,7 @@ func (n *node) start(to *node, kind uint64, timeout time.Duration, request testM
 func (n *node) connection(t *testing.T, to *node, purpose uint64) *conn {
 	link, err := n.link(to.local.ID, purpose)
 	require.NoError(t, err)
-	c, err := link.connection(testenv.Context(t), false)
+	c, err := link.connection(testenv.Context(t), false, 0)
 	require.NoError(t, err)
 	return c
 }
@@ -299,7 +304,7 @@ type testStream struct {
 
 func (n *node) open(to string) *testStream {
 	s := &testStream{from: n.local.ID, responses: make(chan *testMessage, 10_000), closed: make(chan error, 10)}
-	s.Stream = n.OpenStream(to, kindStream, func(response Message) { s.responses <- response.(*testMessage) }, func(err error) { s.closed <- err })
+	s.Stream = n.OpenStream(to, kindStream, func(response Message) { s.responses <- response.(*testMessage) }, func(err error) { s.closed <- err }, nil)
 	return s
 }
 

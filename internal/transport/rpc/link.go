@@ -2,18 +2,13 @@ package rpc
 
 import (
 	"context"
-	"crypto/tls"
-	"errors"
 	"fmt"
-	"net"
-	"os"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
 
-	"github.com/raft/raft/internal/transport/sockets"
 	"github.com/raft/raft/internal/wire"
 )
 
@@ -73,9 +68,19 @@ type link struct {
 	closed  bool
 }
 
-// connection returns the connection, and waits for it until ctx ends. At most one attempt runs
-// at a time, and none starts during a back-off.
-func (l *link) connection(ctx context.Context, quiet bool) (*conn, error) {
+// current returns the connection, or nil if there is none or the link is nil.
+func (l *link) current() *conn {
+	if l == nil {
+		return nil
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.conn
+}
+
+// connection returns the connection, and waits for it until ctx ends, or for a limit unless that is 0. At most one
+// attempt runs at a time, and none starts during a back-off.
+func (l *link) connection(ctx context.Context, quiet bool, limit time.Duration) (*conn, error) {
 	l.mu.Lock()
 	if conn := l.conn; conn != nil {
 		l.mu.Unlock()
@@ -96,6 +101,11 @@ func (l *link) connection(ctx context.Context, quiet bool) (*conn, error) {
 	dialing := l.dialing
 	l.mu.Unlock()
 
+	if limit > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, limit)
+		defer cancel()
+	}
 	select {
 	case <-dialing:
 	case <-ctx.Done():
@@ -113,12 +123,12 @@ func (l *link) connection(ctx context.Context, quiet bool) (*conn, error) {
 func (l *link) run(dialing chan struct{}, quiet bool) {
 	t := l.transport
 	logger := t.service.Load().local.Logger
-	conn, err := t.dial(l.ctx, l.peer, l.address, l.purpose)
+	conn, err := t.dial(l.ctx, destination{l.peer, l.address, l.address, l.purpose})
 
 	l.mu.Lock()
 	l.dialing = nil
 	if err == nil && l.closed {
-		t.discard(conn.raw)
+		t.discard(conn.raw.Conn)
 		err = l.failure
 	}
 	if err != nil {
@@ -144,13 +154,13 @@ func (l *link) run(dialing chan struct{}, quiet bool) {
 	l.mu.Lock()
 	l.conn = nil
 	l.recordFailure(err)
-	if conn.hasReceived.Load() {
+	if conn.framesRead > 0 {
 		l.pause, l.retryAt = 0, time.Time{}
 	}
 	l.mu.Unlock()
 	conn.end()
 	close(conn.ended)
-	t.discard(conn.raw)
+	t.discard(conn.raw.Conn)
 	if l.ctx.Err() == nil {
 		t.reportBroken(conn, err)
 	}
@@ -189,57 +199,4 @@ func (l *link) close(reason error) {
 	if conn != nil {
 		conn.fail(reason)
 	}
-}
-
-// dial makes one connection to a peer. It returns when ctx ends. It remembers nothing, so TLS is always tried first.
-func (t *Transport) dial(ctx context.Context, peer, address string, purpose uint64) (*conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, t.options.Timeout)
-	defer cancel()
-	config, err := t.connectionTLS()
-	if err != nil {
-		return nil, err
-	}
-	c, err := t.connect(ctx, config, peer, address, purpose)
-	if !t.options.PlainText || !errors.Is(err, errPeerSpeaksNoTLS) {
-		return c, err
-	}
-	if c, err = t.connect(ctx, nil, peer, address, purpose); sockets.IsRefused(err) {
-		// A process has just answered there, so this is no evidence for AwaitEnd.
-		return nil, fmt.Errorf("the peer speaks no TLS, and has taken no second connection: %v", err)
-	}
-	return c, err
-}
-
-// connect opens a socket and makes the handshake, in plain text if config is nil.
-func (t *Transport) connect(ctx context.Context, config *tls.Config, peer, address string, purpose uint64) (*conn, error) {
-	socket, err := openSocket("the dialer", func() (net.Conn, error) { return t.options.Dial(ctx, address) })
-	if err != nil {
-		return nil, err
-	}
-	if err := t.track(socket, false); err != nil {
-		socket.Close()
-		return nil, err
-	}
-	interrupted := context.AfterFunc(ctx, func() { socket.Close() })
-	secured, reader, welcome, err := t.sendHello(ctx, socket, config, peer, address, purpose)
-	if !interrupted() && err == nil {
-		err = context.Cause(ctx)
-	}
-	if err != nil {
-		t.discard(socket)
-		if errors.Is(err, wire.ErrMalformed) {
-			t.stats.malformedFrames.Add(1)
-		}
-		if ctx.Err() == context.DeadlineExceeded || errors.Is(err, os.ErrDeadlineExceeded) {
-			err = fmt.Errorf("handshake was not answered within %v: %w", t.options.Timeout, err)
-		}
-		if refusal, ok := errors.AsType[*wire.Refusal](err); ok {
-			t.stats.handshakesRefused.Add(1)
-			err = t.errs.Refused(peer, refusal.Code, refusal.Reason)
-		}
-		return nil, err
-	}
-	conn := newConn(t, secured, socket, reader, purpose, welcome.Timeout)
-	conn.peer, conn.address = peer, address
-	return conn, nil
 }

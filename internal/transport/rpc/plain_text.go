@@ -61,7 +61,7 @@ func (o *Options) warnOfPlainText(logger *zap.Logger) {
 
 // reportPlainText names the peers that keep a cluster from leaving plain text behind.
 func (t *Transport) reportPlainText(c *conn) {
-	if t.options.hasTLS() && c.socket == c.raw {
+	if t.options.hasTLS() && c.socket == c.raw.Conn {
 		t.report("plain text with "+c.peer, "use plain text with a peer", zap.String("peer", c.peer), zap.String("because", "it speaks no TLS"))
 	}
 }

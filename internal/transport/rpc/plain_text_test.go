@@ -158,10 +158,11 @@ func TestOnlyAnAnswerWithoutTLSLeadsToPlainText(t *testing.T) {
 					}()
 					return client, nil
 				}))
-				_, err := a.dial(t.Context(), "b", "b:1", wire.PurposeControl)
+				_, err := a.dial(t.Context(), destination{"b", "b:1", "b:1", wire.PurposeControl})
 				require.Error(t, err)
 				assert.Equal(t, test.goesOver, dials == 2, "%d connections: %v", dials, err)
-				assert.False(t, a.isRefused(t.Context(), "b", "b:1"))
+				a.options.HasDialer = true
+				assert.False(t, a.isRefused(t.Context(), &conn{peer: "b", address: "b:1"}))
 			})
 		})
 	}

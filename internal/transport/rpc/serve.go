@@ -179,23 +179,25 @@ func (c *conn) respond(out outgoing) {
 	}
 }
 
-// enqueueResponse queues a response, and reports whether the connection still works. If a peer does not read its responses, the
-// connection breaks. Many large responses may become ready at once, so one that finds no capacity
-// is replaced by an error.
+// enqueueResponse queues a response, and reports whether the connection still works. Many large responses may become ready
+// at once, so one that finds no capacity is replaced by an error. Small ones are bounded by their number alone, so that a
+// large one costs them nothing. A peer that exceeds it does not read its responses, and the connection breaks.
 func (c *conn) enqueueResponse(out outgoing) bool {
-	large := out.size > 0
-	out.size += messageOverhead
+	limit := c.transport.options.SendQueue
 	c.mu.Lock()
-	err := c.enqueue(out)
-	if err == errQueueFull && large {
-		c.push(outgoing{kind: kindError, id: out.id, code: codeInternal, text: "the send queue is too full for the answer", size: messageOverhead})
-		err = nil // the number of running requests bounds these errors
+	if out.size > messageOverhead && c.queued > 0 && c.queued+out.size > limit {
+		out = outgoing{kind: kindError, id: out.id, code: codeInternal, text: "the send queue is too full for the answer"}
+	}
+	out.size += messageOverhead
+	isBroken, isUnread := c.failure != nil, len(c.queue) > 0 && (len(c.queue)+1)*messageOverhead > limit
+	if !isBroken && !isUnread {
+		c.push(out)
 	}
 	c.mu.Unlock()
-	if err != nil {
-		c.fail(fmt.Errorf("the peer does not read its responses: %w", err))
+	if isUnread {
+		c.fail(fmt.Errorf("the peer does not read its responses: %w", errQueueFull))
 	}
-	return err == nil
+	return !isBroken && !isUnread
 }
 
 // callBound bounds the running requests of one class. Only the reader calls reserve.

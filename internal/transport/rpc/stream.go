@@ -18,6 +18,7 @@ type Stream struct {
 	limit      int // of queued
 	onResponse func(Message)
 	onClosed   func(error)
+	onProgress func()             // may be nil
 	cancel     context.CancelFunc // stops waiting for a connection
 
 	mu       sync.Mutex // guards what follows; never held across I/O, encoding or callbacks; taken before conn.mu
@@ -38,11 +39,11 @@ type streamRequest struct {
 
 // OpenStream returns at once and connects in the background. onResponse is called with each
 // response, in the order of the requests. onClosed is called at most once, with the reason
-// why the stream broke. Both run on a goroutine of the transport and must not block. All
-// streams to a peer share one connection, which stays open when they are closed.
-func (t *Transport) OpenStream(peer string, kind uint64, onResponse func(Message), onClosed func(error)) *Stream {
+// why the stream broke. onProgress, unless it is nil, is called while a request is slow to arrive, and bytes move. They run
+// on a goroutine of the transport and must not block. All streams to a peer share one connection, which stays open when they are closed.
+func (t *Transport) OpenStream(peer string, kind uint64, onResponse func(Message), onClosed func(error), onProgress func()) *Stream {
 	ctx, cancel := context.WithCancel(t.ctx)
-	s := &Stream{peer: peer, kind: kind, limit: t.options.SendQueue, onResponse: onResponse, onClosed: onClosed, cancel: cancel}
+	s := &Stream{peer: peer, kind: kind, limit: t.options.SendQueue, onResponse: onResponse, onClosed: onClosed, onProgress: onProgress, cancel: cancel}
 	if !t.start(func() { t.connectStream(ctx, s) }) {
 		s.closed = true // the transport is closed, and has no goroutine that could call onClosed
 	}
@@ -57,7 +58,7 @@ func (t *Transport) connectStream(ctx context.Context, s *Stream) {
 		s.fail(err)
 		return
 	}
-	conn, err := link.connection(ctx, false)
+	conn, err := link.connection(ctx, false, 0)
 	if err == nil {
 		err = s.connected(conn)
 	}

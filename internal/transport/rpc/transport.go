@@ -53,8 +53,7 @@ type Transport struct {
 
 // Options are the settings of a [Transport]. A field is required unless its zero value has a meaning.
 type Options struct {
-	// Timeout bounds the time to connect, including the handshake. It also bounds the
-	// silence on a connection, and the time in which a peer must accept some of a frame.
+	// Timeout bounds a round trip. The time to connect and the silence on a connection derive from it.
 	Timeout time.Duration
 
 	TLS            func() *tls.Config // called for each new connection; nil: plain text
@@ -65,9 +64,10 @@ type Options struct {
 	Listener       net.Listener       // nil: Serve listens on the node's address
 	ListenAddress  string             // in place of the node's address
 	Dial           func(ctx context.Context, address string) (net.Conn, error)
-	ReceiveBudget  int // bytes of received requests without an answer, over all connections
-	SendQueue      int // bytes to be written, for each connection and each stream
-	MaxConnections int // inbound
+	HasDialer      bool // Dial is the application's, and only it knows what addresses look like
+	ReceiveBudget  int  // bytes of received requests without an answer, over all connections
+	SendQueue      int  // bytes to be written, for each connection and each stream
+	MaxConnections int  // inbound
 	Errors         *Errors
 }
 

@@ -1,20 +1,17 @@
 package rpc
 
 import (
-	"bufio"
 	"errors"
 	"net"
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/test/testenv"
-	"github.com/raft/raft/internal/wire"
 )
 
 // Stalled bulk traffic delays no heartbeat.
@@ -42,39 +39,6 @@ func TestHeartbeatsPassStuckBulk(t *testing.T) {
 	}
 	assert.Less(t, len(stream.responses), 16, "the bulk went through before the heartbeats did")
 	assert.Empty(t, stream.closed)
-}
-
-// A peer that sends keep-alives but reads nothing does not block the writer forever, because each write
-// has a deadline.
-func TestPeerThatSendsAndDoesNotRead(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		network := testenv.NewPipeNetwork()
-		unread, ended := network.Listen("b:1"), make(chan struct{})
-		go func() {
-			defer close(ended)
-			conn, err := unread.Accept()
-			if err != nil {
-				return
-			}
-			defer conn.Close()
-			wire.ReadHello(bufio.NewReader(conn))
-			conn.Write((&wire.Welcome{Version: 1}).Append(nil))
-			for err == nil {
-				_, err = conn.Write(rawFrame(t, kindAlive, 0, []byte{0x90}))
-				time.Sleep(200 * time.Millisecond)
-			}
-		}()
-		options := testOptions(time.Second, withListener(network.Listen("a:1")), withDialer(network.Dialer("a")))
-		a := start(t, map[string]string{"a": "a:1", "b": "b:1"}, Node{ID: "a", Address: "a:1", Fingerprint: [16]byte{1}, Incarnation: 7}, options)
-		stream := a.open("b")
-		defer stream.Close()
-		began := time.Now()
-		require.True(t, stream.send(1, 1))
-		require.ErrorContains(t, testenv.Await(t, stream.closed, "the end of the connection"), "read nothing")
-		require.LessOrEqual(t, time.Since(began), 2*time.Second)
-		unread.Close() // a further dial is refused
-		<-ended
-	})
 }
 
 // flakyListener fails a few times, as one does without file descriptors left.

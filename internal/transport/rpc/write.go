@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"runtime"
 	"slices"
 	"time"
@@ -117,7 +116,7 @@ func (c *conn) keepAlive() {
 // frameWriter gathers encoded frames. The first error sticks.
 type frameWriter struct {
 	conn     *conn
-	isSocket bool                  // conn.socket is a plain socket, which supports vectored writes and partial writes up to a deadline
+	isSocket bool                  // conn.socket is a plain socket, which supports vectored writes
 	direct   *sockets.DirectWriter // nil: only the writer writes
 	mayWait  bool                  // the goroutine that has claimed it may block
 	batch    []outgoing            // taken from the queue; reused
@@ -125,8 +124,9 @@ type frameWriter struct {
 	external []externalPart // parts that are not in the buffer
 	pieces   net.Buffers    // all that a flush writes; reused
 	rest     net.Buffers    // the pieces that are not written yet
-	frames   uint64
-	size     int // the part of conn.queued that is in the buffer
+	encoded  uint64         // frames on this connection
+	frames   uint64         // in the buffer
+	size     int            // the part of conn.queued that is in the buffer
 	err      error
 
 	// Bytes in Stream.queued. Neighbouring frames mostly belong to one stream.
@@ -210,6 +210,7 @@ func (w *frameWriter) add(out *outgoing) {
 		if isStreamed {
 			w.streamBytes += out.size
 		}
+		call.frame.Store(w.encoded + 1)
 		if !call.state.CompareAndSwap(callQueued, callSent) {
 			return
 		}
@@ -220,7 +221,7 @@ func (w *frameWriter) add(out *outgoing) {
 		w.handleEncodeError(out, isStreamed, err)
 		return
 	}
-	w.frames++
+	w.encoded, w.frames = w.encoded+1, w.frames+1
 	if w.mayWait && (len(w.buffer) >= writePiece || len(w.external) > 0) {
 		w.flush()
 	}
@@ -297,15 +298,11 @@ func (w *frameWriter) flushNow() {
 
 // flush writes the buffer and the external parts.
 func (w *frameWriter) flush() {
-	c := w.conn
 	w.gather()
-	for len(w.rest) > 0 && w.err == nil {
+	if len(w.rest) > 0 && w.err == nil {
 		var n int64
-		n, w.err = w.writeSome()
-		c.transport.stats.bytesSent.Add(uint64(n))
-	}
-	if w.err == nil && w.direct != nil {
-		w.err = c.socket.SetWriteDeadline(time.Time{}) // otherwise it ends a later direct write
+		n, w.err = w.write()
+		w.conn.transport.stats.bytesSent.Add(uint64(n))
 	}
 	w.freeCapacity()
 	clear(w.pieces) // also frees the unwritten ones after an error
@@ -331,33 +328,13 @@ func (w *frameWriter) gather() {
 	w.rest = w.pieces
 }
 
-// writeSome writes some of the rest under a deadline. So a large frame passes a slow link, and
-// a stuck one is noticed. A socket gets all of the rest, and must accept writePiece before each
-// deadline. Other connections may be unusable after a missed deadline, as under TLS, so they
-// get one piece at a time.
-func (w *frameWriter) writeSome() (n int64, err error) {
-	c := w.conn
-	if err := c.socket.SetWriteDeadline(time.Now().Add(c.transport.options.Timeout)); err != nil {
-		return 0, err
-	}
+// write writes the pieces, however long that takes. If the peer gets nothing, it closes the connection or falls silent.
+func (w *frameWriter) write() (n int64, err error) {
 	if w.isSocket {
-		n, err = w.rest.WriteTo(c.socket)
-	} else {
-		piece := w.rest[0][:min(len(w.rest[0]), writePiece)]
-		var written int
-		written, err = c.socket.Write(piece)
-		if w.rest[0] = w.rest[0][len(piece):]; len(w.rest[0]) == 0 {
-			w.rest = w.rest[1:]
-		}
-		n = int64(written)
+		return w.rest.WriteTo(w.conn.socket)
 	}
-	switch late := errors.Is(err, os.ErrDeadlineExceeded); {
-	case late && w.isSocket && n >= writePiece:
-		return n, nil
-	case late:
-		err = fmt.Errorf("the peer read nothing, or too little, for %v: %w", c.transport.options.Timeout, err)
-	}
-	return n, err
+	written, err := w.conn.socket.Write(w.buffer) // it has all parts
+	return int64(written), err
 }
 
 // freeCapacity frees the capacity that written frames took in the queues.

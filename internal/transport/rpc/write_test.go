@@ -7,10 +7,8 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
-	"io"
 	"math"
 	"math/rand/v2"
-	"net"
 	"os"
 	"runtime"
 	"strings"
@@ -21,7 +19,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/test/testenv"
-	"github.com/raft/raft/internal/transport/sockets"
 	"github.com/raft/raft/internal/wire"
 	"github.com/raft/raft/internal/wire/crc32c"
 )
@@ -92,7 +89,7 @@ func TestSendersDoNotWaitForTheSocket(t *testing.T) {
 	responses := make([]testMessage, requests)
 	ends := make(chan error, requests)
 	for i := range requests {
-		call := &pendingCall{kind: kindForward, response: &responses[i], notify: func(err error) { ends <- err }, deadline: time.Now().Add(time.Hour)}
+		call := &pendingCall{kind: kindForward, response: &responses[i], notify: func(err error) { ends <- err }}
 		_, err := c.request(call, &testMessage{From: "a", Data: make([]byte, size-i)}, size)
 		require.NoError(t, err)
 	}
@@ -113,37 +110,6 @@ func TestSendersDoNotWaitForTheSocket(t *testing.T) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	require.Zero(t, c.queued)
-}
-
-// deadlineRecorder is a connection that records its write deadlines.
-type deadlineRecorder struct {
-	net.Conn
-	writeDeadlines []time.Time
-}
-
-func (d *deadlineRecorder) SetWriteDeadline(t time.Time) error {
-	d.writeDeadlines = append(d.writeDeadlines, t)
-	return d.Conn.SetWriteDeadline(t)
-}
-
-// A direct write is not subject to a deadline left over from the writer.
-func TestDirectWritesHaveNoDeadline(t *testing.T) {
-	here, there := net.Pipe()
-	defer here.Close()
-	go func() { _, _ = io.Copy(io.Discard, there) }()
-	transport := New(nil, testOptions(time.Second))
-	defer transport.Close()
-	socket := &deadlineRecorder{Conn: here}
-	c := newConn(transport, socket, here, bufio.NewReader(here), wire.PurposeControl, 0)
-	c.frames.direct = new(sockets.DirectWriter) // as if it were a socket
-	c.quiet, socket.writeDeadlines = true, nil
-	c.keepAlive()
-	require.True(t, c.frames.claim(true))
-	c.frames.flush()
-	require.NoError(t, c.frames.err)
-	require.Len(t, socket.writeDeadlines, 2)
-	require.False(t, socket.writeDeadlines[0].IsZero(), "the writer sets a deadline")
-	require.True(t, socket.writeDeadlines[1].IsZero())
 }
 
 // summedMessage is a testMessage whose data is in pieces and has a known checksum. A field of a later
@@ -213,51 +179,5 @@ func TestFramesWithExternalParts(t *testing.T) {
 	for _, elsewhere := range [][]byte{bytes.Clone(got.Data), got.Data[1:], nil} {
 		_, ok = f.Checksum(elsewhere, behind+1)
 		require.False(t, ok)
-	}
-}
-
-// slowSocket accepts a limited number of bytes before each deadline.
-type slowSocket struct {
-	net.Conn
-	takes int
-	room  int // before the deadline that is set
-	taken []byte
-}
-
-func (s *slowSocket) SetWriteDeadline(time.Time) error {
-	s.room = s.takes
-	return nil
-}
-
-func (s *slowSocket) Write(data []byte) (int, error) {
-	n := min(len(data), s.room)
-	s.room -= n
-	s.taken = append(s.taken, data[:n]...)
-	if n < len(data) {
-		return n, os.ErrDeadlineExceeded
-	}
-	return n, nil
-}
-
-// A large frame passes a slow link, as long as the peer takes 64 KiB before each deadline.
-func TestLargeFrameOverASlowLink(t *testing.T) {
-	t.Parallel()
-	r := rand.New(rand.NewPCG(9, 10))
-	m := newSummedMessage(r, 300_000, 200, 50_000)
-	for _, takes := range []int{writePiece, 100_000, writePiece - 1, 0} {
-		slow := &slowSocket{takes: takes}
-		w := &frameWriter{conn: &conn{transport: &Transport{options: Options{Timeout: time.Second}}, socket: slow}, isSocket: true, mayWait: true}
-		want := framed(t, w, m)
-		require.NotEmpty(t, w.external)
-		w.flush()
-		if takes < writePiece {
-			require.ErrorContains(t, w.err, "read nothing")
-			continue
-		}
-		require.NoError(t, w.err)
-		require.True(t, bytes.Equal(want, slow.taken))
-		require.EqualValues(t, len(want), w.conn.transport.stats.bytesSent.Load())
-		require.Empty(t, w.external)
-		require.Empty(t, w.buffer)
 	}
 }

@@ -3,6 +3,7 @@ package sockets
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"net/netip"
 	"sync"
@@ -116,6 +117,8 @@ func (d Dialer) race(ctx context.Context, addresses []string) (net.Conn, error) 
 			failed++
 			if failure == nil {
 				failure = a.err
+			} else { // the addresses of a name may fail in different ways
+				failure = fmt.Errorf("%w; %w", failure, a.err)
 			}
 			next.Reset(0)
 		}

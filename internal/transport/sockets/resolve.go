@@ -2,7 +2,9 @@ package sockets
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"sync"
 	"time"
@@ -19,7 +21,7 @@ const (
 )
 
 // Resolver looks up hosts for attempts that may have less time than a lookup takes. A lookup outlives
-// its attempt, and the last good answer serves while the name service is slow or fails.
+// its attempt, and the last answer serves while the name service is slow or fails.
 type Resolver struct {
 	lookupHost func(ctx context.Context, host string) ([]netip.Addr, error)
 	ctx        context.Context // ends with Close
@@ -31,8 +33,8 @@ type Resolver struct {
 }
 
 type host struct {
-	addresses []netip.Addr  // of the last lookup that succeeded
-	err       error         // of the last one that failed
+	addresses []netip.Addr  // of the last lookup that was answered
+	err       error         // of the last lookup
 	pending   chan struct{} // closed when the lookup under way ends; nil: there is none
 }
 
@@ -97,11 +99,11 @@ func (r *Resolver) run(name string, h *host) {
 	addresses, err := r.lookupHost(ctx, name)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if err == nil {
+	// That a name does not exist is an answer. Its old address may belong to another machine by now.
+	if answer, ok := errors.AsType[*net.DNSError](err); err == nil || ok && answer.IsNotFound {
 		h.addresses = addresses
-	} else {
-		h.err = err
 	}
+	h.err = err
 	close(h.pending)
 	h.pending = nil
 }

@@ -2,6 +2,7 @@ package sockets
 
 import (
 	"context"
+	"net"
 	"net/netip"
 	"testing"
 	"testing/synctest"
@@ -43,5 +44,27 @@ func TestLookupOutlivesItsAttempt(t *testing.T) {
 		answers <- moved
 		require.Equal(t, moved, attempt(), "a quick answer counts at once")
 		require.Equal(t, moved, attempt())
+	})
+}
+
+// The old address may belong to another machine by now, and the error must name the cause.
+func TestWithdrawnNameHasNoAddress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, found := NewResolver(), addressesOf("10.0.0.1")
+		defer r.Close()
+		for _, answer := range []*net.DNSError{nil, {IsTemporary: true}, {IsNotFound: true, Err: "no such host"}, nil} {
+			r.lookupHost = func(context.Context, string) ([]netip.Addr, error) {
+				if answer != nil {
+					return nil, answer
+				}
+				return found, nil
+			}
+			got, err := r.Lookup(t.Context(), "node")
+			if answer != nil && answer.IsNotFound {
+				require.ErrorContains(t, err, "no such host")
+			} else {
+				require.Equal(t, found, got)
+			}
+		}
 	})
 }
