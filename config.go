@@ -391,7 +391,7 @@ func (c *Config) engineSettings() engine.Settings {
 
 // replicaSettings returns the settings for a replica. Without streams, one message with entries is
 // under way to a follower at a time.
-func (c *Config) replicaSettings(machine replica.MachineFuncs, hasStreams bool) replica.Settings {
+func (c *Config) replicaSettings(machine replica.MachineFuncs, t *transport.Transport) replica.Settings {
 	s := replica.Settings{
 		Core: replica.CoreSettings{
 			ID: c.ID, Address: c.Address, Cluster: c.Cluster,
@@ -427,7 +427,8 @@ func (c *Config) replicaSettings(machine replica.MachineFuncs, hasStreams bool) 
 			return admit(ctx, publicJoinRequest(request))
 		}
 	}
-	if hasStreams {
+	s.TransportReportsLosses = t.ReportsLosses()
+	if t.HasStreams() {
 		s.Core.MaxInflightMessages = c.MaxInflightMessages
 	}
 	if c.CompareInterval > 0 {
@@ -441,6 +442,6 @@ func init() {
 	hooks.ReplicaOf = func(config Config, sm StateMachine) (s replica.Settings, machine replica.MachineFuncs, segmentBytes int64) {
 		config = config.withDefaults()
 		machine = funcsOf(sm, config.ApplyErrors)
-		return config.replicaSettings(machine, false), machine, int64(config.SegmentBytes)
+		return config.replicaSettings(machine, transport.New(transport.Parts{})), machine, int64(config.SegmentBytes)
 	}
 }

@@ -46,7 +46,7 @@ func NewNode(config Config, sm StateMachine, transport Transport) (*Node, error)
 func newNode(given *Config, config Config, sm StateMachine, t *transport.Transport, newEngine engine.NodeMaker) *Node {
 	n := &Node{config: config, transport: t, tuning: tuning{given: given, fields: tunable}}
 	parts := engine.Parts{Settings: config.engineSettings(), Machine: funcsOf(sm, config.ApplyErrors), Handler: n}
-	parts.Replica = config.replicaSettings(parts.Machine, t.HasStreams())
+	parts.Replica = config.replicaSettings(parts.Machine, t)
 	parts.Replica.Procedures.CheckAddress = t.CheckMember
 	n.engine = newEngine(parts, t)
 	n.replica, n.tuning.current = n.engine.Replica, &n.config

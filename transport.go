@@ -120,6 +120,7 @@ const (
 	ForwardRoster         ForwardKind = proto.ForwardRoster
 	ForwardCommands       ForwardKind = proto.ForwardCommands
 	ForwardOutcomes       ForwardKind = proto.ForwardOutcomes
+	ForwardServed         ForwardKind = proto.ForwardServed
 )
 
 // adaptTransport returns a transport in the form in which a node or a host uses it.

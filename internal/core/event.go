@@ -65,6 +65,12 @@ type (
 		Response proto.PeerResponse // nil if Err is set
 		Err      error
 	}
+	// BytesMoved reports that entries or a chunk of that term are still on their way, over a link that works.
+	BytesMoved struct {
+		To   proto.NodeID
+		Term proto.Term
+	}
+
 	// AppendLost reports that some AppendEntries of that term, or their responses, were lost.
 	AppendLost struct {
 		To   proto.NodeID
@@ -97,6 +103,7 @@ type (
 )
 
 func (*ResponseReceived) IsEvent()     {}
+func (BytesMoved) IsEvent()            {}
 func (AppendLost) IsEvent()            {}
 func (AppendUnsent) IsEvent()          {}
 func (*RequestReceived) IsEvent()      {}

@@ -222,6 +222,8 @@ func (c *Core) Step(now time.Duration, event Event) {
 		c.handleMarkProposed()
 	case HandoverCancelled:
 		c.endHandover(e.Because)
+	case BytesMoved:
+		c.handleBytesMoved(now, e)
 	case AppendLost:
 		c.handleAppendLost(now, e)
 	case CommandsProposed:
@@ -321,7 +323,9 @@ func (c *Core) tickAsLeader(now time.Duration) {
 // when the last result has run out.
 func (c *Core) keepsMajority(now time.Duration) bool {
 	if now >= c.contactEnds {
-		c.contactEnds = c.majorityContact(now) + c.settings.ElectionTimeout
+		// Heartbeats may wait behind bytes that are getting through.
+		heard := c.QuorumValue(uint64(now), func(p *Progress) uint64 { return uint64(max(p.contact, p.movedAt)) })
+		c.contactEnds = time.Duration(heard) + c.settings.ElectionTimeout
 	}
 	return now < c.contactEnds
 }

@@ -19,6 +19,7 @@ type window struct {
 	bytes      int              // size of the entries in inflight
 	sentCommit proto.Index      // the commit index that the follower knows once it has received what was sent
 	lastAck    time.Duration    // when it last acknowledged an AppendEntries
+	movedAt    time.Duration    // the last [BytesMoved]
 	retryAt    time.Duration    // nothing is sent before, because the last attempt failed
 	slow       int              // how slow its link is assumed to be, see ackTimeout
 	stuck      string           // what it did not acknowledge in time; empty once it acknowledges something
@@ -183,6 +184,22 @@ func (c *Core) windowHasRoom(p *Progress) bool {
 	return !p.probing && len(p.inflight) < c.settings.MaxInflightMessages && p.bytes < c.inflightBytes(p)
 }
 
+// handleBytesMoved gives what is under way its whole time again. It is no contact, because it says nothing about the
+// follower's term.
+func (c *Core) handleBytesMoved(now time.Duration, e BytesMoved) {
+	p := c.Peer(e.To)
+	if p == nil || e.Term != c.currentTerm {
+		return
+	}
+	p.movedAt = now
+	if t := p.transfer; t != nil && t.isAwaited {
+		t.waitsFrom = now
+	}
+}
+
+// MovedAt returns when the transport last knew that bytes for the follower were slowly getting through, or 0.
+func (w *window) MovedAt() time.Duration { return w.movedAt }
+
 // handleAppendLost probes a follower after messages to it were lost. It waits for a heartbeat
 // interval first, so that an unreachable peer costs one attempt in each.
 func (c *Core) handleAppendLost(now time.Duration, e AppendLost) {
@@ -218,7 +235,7 @@ func (c *Core) handleAppendUnsent(now time.Duration, e AppendUnsent) {
 }
 
 // ackTimeout returns how long a follower may take to acknowledge entries of a given size, from when
-// it acknowledged the entries before them. After that they are sent again. It allows two election
+// it acknowledged the entries before them, or they last moved. After that they are sent again. It allows two election
 // timeouts, and the time that a slow link needs for the bytes.
 //
 // If a reachable follower exceeds it, the leader assumes that its link is half as fast. It makes batches a quarter
@@ -256,7 +273,7 @@ func (c *Core) checkStreams(now time.Duration) {
 			continue
 		}
 		first := p.inflight[0]
-		waits := now - max(first.sent, p.lastAck)
+		waits := now - max(first.sent, p.lastAck, p.movedAt)
 		if waits >= c.ackTimeout(p, first.bytes) {
 			logged := p.stuck != "" // do not log it again until the follower acknowledges something
 			p.stuck = fmt.Sprintf("entries up to %d were not acknowledged for %v", first.last, waits)

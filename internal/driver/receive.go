@@ -207,7 +207,7 @@ func (d *Driver) serveCall(call *proto.ForwardRequest, respond proto.Responder) 
 		d.record(d.comparison.Serve(t, call, respond))
 		d.record(d.comparison.Believe(t))
 		return
-	case proto.ForwardStatus, proto.ForwardOutcomes:
+	case proto.ForwardStatus, proto.ForwardOutcomes, proto.ForwardServed:
 		t.Answer(respond, new(proto.ForwardResponse), nil)
 		return
 	}

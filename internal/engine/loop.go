@@ -202,33 +202,33 @@ func (l *loop) CallBack(done replica.Caller, result proto.Result, err error) {
 
 // Call implements [replica.Env].
 func (l *loop) Call(ctx context.Context, a procedure.AskPeer, done func(*proto.ForwardResponse, error)) {
-	transport, peer := l.node.transport, a.Request.To
 	l.calls.Go(func() {
 		if a.Address != "" {
 			l.home.addresses().await(ctx)
 		}
-		asking, cancel := withoutCause(ctx, a.Timeout)
-		defer cancel()
-		answer, err := transport.Call(asking, peer, a.Request)
-		if deadline, ok := ctx.Deadline(); ok && err != nil && !time.Now().Before(deadline) {
-			<-ctx.Done() // the call had the same deadline, and its timer may fire first
-		}
+		answer, err := l.call(ctx, a)
 		response, _ := answer.(*proto.ForwardResponse)
 		done(response, err)
 	})
 }
 
-// withoutCause returns a context that ends with ctx but has no cause, because the cause of ctx may
-// be how another command ended. If ctx has no deadline, it gets one after timeout. Otherwise the
-// transport would set its own, which is meant for short calls.
-func withoutCause(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
-	deadline, ok := ctx.Deadline()
-	if !ok {
-		deadline = time.Now().Add(timeout)
+// call gives the transport a context that ends with ctx but has no cause, because the cause of ctx may be how another command ended.
+func (l *loop) call(ctx context.Context, a procedure.AskPeer) (proto.PeerResponse, error) {
+	deadline, hasDeadline := ctx.Deadline()
+	if !hasDeadline {
+		bare, cancel := context.WithCancel(context.WithoutCancel(ctx))
+		defer cancel()
+		defer context.AfterFunc(ctx, cancel)()
+		return l.node.transport.CallWithin(bare, a.Request.To, a.Request, a.Timeout, nil)
 	}
 	bare, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline)
-	stop := context.AfterFunc(ctx, cancel)
-	return bare, func() { stop(); cancel() }
+	defer cancel()
+	defer context.AfterFunc(ctx, cancel)()
+	answer, err := l.node.transport.Call(bare, a.Request.To, a.Request)
+	if err != nil && !time.Now().Before(deadline) {
+		<-ctx.Done() // the call had the same deadline, and its timer may fire first
+	}
+	return answer, err
 }
 
 // Wait implements [replica.CallerEnv].

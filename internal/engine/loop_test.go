@@ -85,7 +85,7 @@ func TestTransportThatReturnsNothingIsAnError(t *testing.T) {
 	s := l.sender("b")
 	s.ask(core.Request{Message: &proto.VoteRequest{}})
 	s.heartbeat(core.Request{To: s.peer, Message: &proto.Heartbeat{}, Timeout: time.Second})
-	s.append(&proto.AppendEntries{}, time.Second)
+	l.Send(core.Request{To: s.peer, Message: &proto.AppendEntries{}, Timeout: time.Second})
 	var lost, unanswered int
 	require.Eventually(t, func() bool {
 		for _, event := range l.node.Replica.Probe().TakeEvents() {

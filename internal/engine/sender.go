@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
@@ -77,26 +76,26 @@ func (l *loop) Send(r replica.Request) {
 	case *proto.Heartbeat:
 		s.heartbeat(r)
 	case *proto.AppendEntries:
-		s.append(m, r.Timeout)
+		s.append(r, m)
 	default:
 		s.ask(r)
 	}
 }
 
-// background runs f on a new goroutine, under a deadline, once the transport knows where the peer
-// listens.
-func (s *sender) background(timeout time.Duration, f func(ctx context.Context)) context.CancelFunc {
-	ctx, cancel := context.WithTimeout(s.loop.ctx, timeout)
+// background makes a call on a new goroutine, once the transport knows where the peer listens.
+func (s *sender) background(r replica.Request, done proto.Responder) context.CancelFunc {
+	ctx, cancel := context.WithCancel(s.loop.ctx)
 	newBook := s.loop.newBook
 	s.loop.workers.Go(func() {
 		defer cancel()
 		if newBook != nil {
-			select {
-			case <-newBook:
-			case <-ctx.Done():
-			}
+			s.loop.Wait(r.Timeout, newBook, ctx.Done(), nil)
 		}
-		f(ctx)
+		var moved func()
+		if _, isChunk := r.Message.(*proto.InstallSnapshot); isChunk {
+			moved = func() { s.replica().BytesMoved(r.To, r.Term) }
+		}
+		done(s.loop.node.transport.CallWithin(ctx, r.To, r.Message, r.Timeout, moved))
 	})
 	return cancel
 }
@@ -104,12 +103,13 @@ func (s *sender) background(timeout time.Duration, f func(ctx context.Context)) 
 func (s *sender) replica() *replica.Replica { return s.loop.replica }
 
 // start makes the transport's call for a request without waiting, and passes the answer to done.
-func (s *sender) start(message proto.PeerRequest, timeout time.Duration, done proto.Responder) {
+func (s *sender) start(r replica.Request, done proto.Responder) {
+	message := r.Message
 	if proto.AsksForIncarnation(message) { // its answer counts for the table's address, which may have changed between two turns
 		s.loop.newBook = s.loop.home.addresses().undelivered()
 	}
 	_, isVote := message.(*proto.VoteRequest)
-	if awaitsAddress := isVote && s.loop.newBook != nil; !awaitsAddress && s.loop.node.transport.Start(s.peer, message, timeout, done) {
+	if awaitsAddress := isVote && s.loop.newBook != nil; !awaitsAddress && s.loop.node.transport.Start(s.peer, message, r.Timeout, done) {
 		return
 	}
 	if _, isHeartbeat := message.(*proto.Heartbeat); isHeartbeat || isVote {
@@ -118,7 +118,7 @@ func (s *sender) start(message proto.PeerRequest, timeout time.Duration, done pr
 			return
 		}
 	}
-	s.background(timeout, func(ctx context.Context) { done(s.loop.node.transport.Call(ctx, s.peer, message)) })
+	s.background(r, done)
 }
 
 // backOffError spares each of a host's replicas a goroutine for every call to a host that is down.
@@ -131,7 +131,7 @@ func (s *sender) backOffError(isBulk bool) error {
 
 // ask sends a request, and posts the answer.
 func (s *sender) ask(r replica.Request) {
-	s.start(r.Message, r.Timeout, func(response proto.PeerResponse, err error) { s.replica().Answered(r, response, err) })
+	s.start(r, func(response proto.PeerResponse, err error) { s.replica().Answered(r, response, err) })
 }
 
 func (s *sender) heartbeat(r replica.Request) {
@@ -139,16 +139,16 @@ func (s *sender) heartbeat(r replica.Request) {
 		return
 	}
 	s.heartbeats.Add(1)
-	s.start(r.Message, r.Timeout, func(response proto.PeerResponse, err error) {
+	s.start(r, func(response proto.PeerResponse, err error) {
 		s.heartbeats.Add(-1)
 		s.replica().Answered(r, response, err)
 	})
 }
 
-func (s *sender) append(m *proto.AppendEntries, timeout time.Duration) {
+func (s *sender) append(r replica.Request, m *proto.AppendEntries) {
 	if s.stream == nil || s.stream.term != m.Term || s.stream.broken.Load() {
 		if !s.loop.node.transport.HasStreams() {
-			s.appendByCall(m, timeout)
+			s.appendByCall(r)
 			return
 		}
 		s.reset()
@@ -176,23 +176,23 @@ func (s *sender) open(term proto.Term) *peerStream {
 		func(err error) {
 			stream.broken.Store(true)
 			r.AppendLost(peer, term, err)
-		})
+		},
+		func() { r.BytesMoved(peer, term) })
 	return stream
 }
 
 // appendByCall sends entries through a transport without streams.
-func (s *sender) appendByCall(m *proto.AppendEntries, timeout time.Duration) {
+func (s *sender) appendByCall(r replica.Request) {
 	s.reset()
 	call := new(appendCall)
 	s.call = call
-	call.cancel = s.background(timeout, func(ctx context.Context) {
-		response, err := s.loop.node.transport.Call(ctx, s.peer, m)
+	call.cancel = s.background(r, func(response proto.PeerResponse, err error) {
 		switch {
 		case call.givenUp.Load():
 		case err != nil:
-			s.replica().AppendLost(s.peer, m.Term, err)
+			s.replica().AppendLost(s.peer, r.Term, err)
 		default:
-			s.replica().AppendAnswered(s.peer, m.Term, response.(*proto.AppendResponse))
+			s.replica().AppendAnswered(s.peer, r.Term, response.(*proto.AppendResponse))
 		}
 	})
 }

@@ -11,18 +11,25 @@ import (
 
 // CommandCall is a call that carries one command or several to the leader.
 type CommandCall struct {
+	Flight
 	Leader  proto.NodeID
 	Kind    proto.ForwardKind
 	Payload []byte // immutable
+	Number  uint64 // see [proto.ForwardRequest]
 
-	// Timeouts is set for callers that retry. The leader has that many election timeouts to answer, whatever their
-	// deadlines, because the network may lose a call without an error.
+	// Timeouts is set for callers that retry. Whatever their deadlines, they give up a call of which nothing is known for
+	// that many election timeouts, because the network may lose it without an error.
 	Timeouts int
 	Deadline time.Duration // the latest one of the callers; 0: they have none
+}
 
+// Flight is the callers of a [CommandCall].
+type Flight interface {
+	// ServedAt returns when the call was last known not to be lost, or 0.
+	ServedAt(now time.Duration) time.Duration
 	// Answered takes the outcomes from the response, and returns the last entry that the leader has applied for them, or 0.
 	// An error is the outcome of all commands.
-	Answered func(*proto.ForwardResponse) (proto.Index, error)
+	Answered(*proto.ForwardResponse) (proto.Index, error)
 }
 
 // forwardCommands makes a [CommandCall], once, and waits until the commands are also applied on this node. An error before
@@ -31,12 +38,15 @@ type forwardCommands struct {
 	CommandCall
 	called calledLeader
 	state  forwardState
+
+	patience time.Duration // 0: only the deadline ends the call
+	servedAt time.Duration
 }
 
 // NewForwardCommands returns the procedure that makes a call.
 func NewForwardCommands(call CommandCall) Procedure { return &forwardCommands{CommandCall: call} }
 
-// ErrNoAnswer is the cause of the unknown outcome of an attempt whose leader still leads, and has not answered in time.
+// ErrNoAnswer is the cause of the unknown outcome of a call whose leader still leads, and is not known to serve it.
 var ErrNoAnswer = errors.New("no answer from the leader")
 
 func (p *forwardCommands) Step(m *StepContext) Action {
@@ -44,7 +54,7 @@ func (p *forwardCommands) Step(m *StepContext) Action {
 	case p.state == forwardStart:
 		return p.call(m)
 	case m.Result.IsDue:
-		return p.abandonAttempt(m)
+		return p.watch(m)
 	case p.state == forwardCalling:
 		return p.afterCall(m)
 	case m.Result.Err != nil:
@@ -63,23 +73,42 @@ func (p *forwardCommands) call(m *StepContext) Action {
 	case m.Header.From == "":
 		return fail(proto.StoppedError(m.Self.ID, proto.ErrRepairing))
 	}
-	p.state, p.called = forwardCalling, calledLeader{p.Leader, m.Term}
-	timeout := 10 * m.ElectionTimeout
-	if limit := time.Duration(p.Timeouts) * m.ElectionTimeout; limit > 0 {
-		m.Alarm, timeout = m.Now+limit, 2*limit
-	}
-	if p.Deadline > 0 {
+	p.state, p.called, p.servedAt = forwardCalling, calledLeader{p.Leader, m.Term}, m.Now
+	p.patience = time.Duration(p.Timeouts) * m.ElectionTimeout
+	timeout := maxCallTime
+	switch {
+	case p.Deadline > 0:
 		timeout = min(max(p.Deadline-m.Now, 0), maxCallTime) + m.HeartbeatInterval
+	case p.Timeouts == 0: // its only attempt must get through the thinnest link
+		p.patience = time.Duration(10+len(p.Payload)/proto.ProbeBytes) * m.ElectionTimeout
 	}
-	return AskPeer{Request: &proto.ForwardRequest{Header: m.headerTo(p.Leader), Kind: p.Kind, Payload: p.Payload}, Timeout: timeout}
+	if p.patience > 0 {
+		m.Alarm = m.Now + watchTimeouts*m.ElectionTimeout
+	}
+	request := &proto.ForwardRequest{Header: m.headerTo(p.Leader), Kind: p.Kind, Payload: p.Payload, KeptFrom: m.Commit + 1, Number: p.Number}
+	return AskPeer{Request: request, Timeout: timeout}
 }
 
-// abandonAttempt ends an attempt whose time is over. Only a leader that this node still follows may have been slow.
-func (p *forwardCommands) abandonAttempt(m *StepContext) Action {
-	if !p.called.followsLeader(m) {
+// watchTimeouts is how many election timeouts pass between two looks at an unanswered call.
+const watchTimeouts = 2
+
+// watch lets a call last while its leader leads and serves it, as commands may take any time there.
+func (p *forwardCommands) watch(m *StepContext) Action {
+	follows := p.called.followsLeader(m)
+	if follows {
+		p.servedAt = max(p.servedAt, p.ServedAt(m.Now))
+	}
+	switch end := p.servedAt + p.patience; {
+	case p.Timeouts > 0 && m.Term != p.called.term && m.Leader != "": // a retry there is safe, and may be faster
+		return p.called.failWithoutLeader()
+	case m.Now < end:
+		m.Alarm = min(end, m.Now+watchTimeouts*m.ElectionTimeout)
+		return KeepWaiting{}
+	case follows:
+		return fail(&proto.OutcomeUnknownError{Cause: fmt.Errorf("%w, %s, for %v", ErrNoAnswer, p.Leader, p.patience)})
+	default:
 		return p.called.failWithoutLeader()
 	}
-	return fail(&proto.OutcomeUnknownError{Cause: fmt.Errorf("%w, %s, for %d election timeouts", ErrNoAnswer, p.Leader, p.Timeouts)})
 }
 
 func (p *forwardCommands) afterCall(m *StepContext) Action {
@@ -109,4 +138,25 @@ func CommandOutcome(r *proto.ForwardResponse, leader proto.NodeID, known proto.A
 	default:
 		return proto.Result{}, CommandError(err, nil)
 	}
+}
+
+// askServed asks a leader which calls of this node it serves.
+type askServed struct {
+	leader   proto.NodeID
+	hasAsked bool
+}
+
+// NewAskServed returns the procedure whose response is the answer to a [proto.ForwardServed].
+func NewAskServed(leader proto.NodeID) Procedure { return &askServed{leader: leader} }
+
+func (p *askServed) Step(m *StepContext) Action {
+	switch {
+	case p.hasAsked:
+		result, err := m.answer(p.leader)
+		return Finish{result, err}
+	case m.Header.From == "":
+		return fail(proto.StoppedError(m.Self.ID, proto.ErrRepairing))
+	}
+	p.hasAsked = true
+	return AskPeer{Request: &proto.ForwardRequest{Header: m.headerTo(p.leader), Kind: proto.ForwardServed}, Timeout: watchTimeouts * m.ElectionTimeout}
 }

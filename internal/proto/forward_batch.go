@@ -74,7 +74,7 @@ type OutcomeList struct {
 	Ticket uint64
 	First  uint64 // the position of its first command in the list, from 0
 
-	// Each is [index, term, response] for a success, and otherwise [an encoded ForwardResponse].
+	// Each is [index, term, response] for a success, or [an encoded ForwardResponse].
 	Outcomes []byte
 }
 
@@ -91,17 +91,19 @@ func (l *OutcomeList) Unmarshal(data []byte) error {
 	return c.finishDecoding()
 }
 
-// AppendOutcome appends the outcome of a command to those of an [OutcomeList].
-func (known ApplyErrors) AppendOutcome(dst []byte, result Result, err error) []byte {
-	if err == nil {
-		dst = wire.AppendUint(wire.AppendArrayLen(dst, 3), uint64(result.Index))
-		return wire.AppendBytes(wire.AppendUint(dst, uint64(result.Term)), result.Response)
-	}
-	failure, err := known.NewCommandResponse(result, err).AppendBinary(nil)
+// AppendSuccess appends the outcome of a command to those of an [OutcomeList].
+func AppendSuccess(dst []byte, result Result) []byte {
+	dst = wire.AppendUint(wire.AppendArrayLen(dst, 3), uint64(result.Index))
+	return wire.AppendBytes(wire.AppendUint(dst, uint64(result.Term)), result.Response)
+}
+
+// AppendOutcome is [AppendSuccess] for any outcome, and takes more bytes.
+func AppendOutcome(dst []byte, response *ForwardResponse) []byte {
+	encoded, err := response.AppendBinary(nil)
 	if err != nil {
-		return known.AppendOutcome(dst, Result{}, &OutcomeUnknownError{Cause: err})
+		return AppendOutcome(dst, NewForwardResponse(Result{}, &OutcomeUnknownError{Cause: err}))
 	}
-	return wire.AppendBytes(wire.AppendArrayLen(dst, 1), failure)
+	return wire.AppendBytes(wire.AppendArrayLen(dst, 1), encoded)
 }
 
 // ReadOutcome reads one outcome off the front of data, as the response that the command would have got alone. The

@@ -17,7 +17,7 @@ func encodedCommands(commands ...string) []byte {
 // The bytes are part of the protocol.
 func TestListsOnTheWire(t *testing.T) {
 	require.Equal(t, "\x93\x07\x01\xc4\x05\x92"+string(rune(EntryCommand))+"\xc4\x01x", string(encodedCommands("x")))
-	outcomes := ApplyErrors(nil).AppendOutcome(nil, Result{Index: 3, Term: 2, Response: []byte("r")}, nil)
+	outcomes := AppendSuccess(nil, Result{Index: 3, Term: 2, Response: []byte("r")})
 	require.Equal(t, "\x93\x07\x01\xc4\x06\x93\x03\x02\xc4\x01r", string((&OutcomeList{7, 1, outcomes}).Marshal()))
 }
 
@@ -29,8 +29,8 @@ func TestCommandListKeepsItsBounds(t *testing.T) {
 }
 
 func FuzzForwardedLists(f *testing.F) {
-	outcomes := ApplyErrors(nil).AppendOutcome(nil, Result{Index: 3, Term: 2}, nil)
-	outcomes = ApplyErrors(nil).AppendOutcome(outcomes, Result{}, ErrTooLarge)
+	outcomes := AppendSuccess(nil, Result{Index: 3, Term: 2})
+	outcomes = AppendOutcome(outcomes, NewForwardResponse(Result{}, ErrTooLarge))
 	f.Add((&OutcomeList{Outcomes: outcomes}).Marshal())
 	f.Add(encodedCommands("a", "", "b"))
 	f.Fuzz(func(t *testing.T, data []byte) {

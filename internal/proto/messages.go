@@ -590,6 +590,7 @@ const (
 	ForwardRoster         ForwardKind = 19 // a list of groups, from host to host
 	ForwardCommands       ForwardKind = 20 // several commands, with or without sessions
 	ForwardOutcomes       ForwardKind = 21 // from the leader: outcomes of those that do not fit into its response
+	ForwardServed         ForwardKind = 22 // which numbered calls of the sender are being served
 )
 
 // ForwardRequest is a call that a node forwards to its leader. A request is never sent twice. Calls that
@@ -602,6 +603,10 @@ type ForwardRequest struct {
 	SenderTerm Term // with ForwardReadIndex: the sender's term after all its reads had begun; 0: not sent
 
 	Stamp []byte // of a call that changes the members or the leader, which refuses it if it is late; empty: not sent
+
+	// With commands; 0: not sent.
+	KeptFrom Index  // the sender gets the large responses of entries from here on from its own state machine
+	Number   uint64 // by which the answer to ForwardServed names this call
 }
 
 func (m *ForwardRequest) fields(c *codec) {
@@ -612,6 +617,8 @@ func (m *ForwardRequest) fields(c *codec) {
 	number(c, &m.SenderTerm)
 	c.optionalFields()
 	c.bytes(&m.Stamp)
+	number(c, &m.KeptFrom)
+	number(c, &m.Number)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
@@ -642,6 +649,8 @@ type ForwardResponse struct {
 	Wrapped []string // with CodeApply: the texts of those in Config.ApplyErrors that the error wraps
 
 	DiskFull bool // with CodeNotAccepted: the error matches ErrDiskFull
+
+	OmitsPayload bool // see ForwardRequest.KeptFrom
 }
 
 func (m *ForwardResponse) fields(c *codec) {
@@ -655,6 +664,7 @@ func (m *ForwardResponse) fields(c *codec) {
 	c.optionalFields()
 	c.texts(&m.Wrapped, maxApplyErrors, maxApplyErrorText)
 	c.flag(&m.DiskFull)
+	c.flag(&m.OmitsPayload)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].

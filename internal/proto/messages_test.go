@@ -297,7 +297,7 @@ func goldenMessages() []anyMessage {
 		&SnapshotResponse{Term: 5, Next: 1<<20 + 5, Match: 100000, Incarnation: 256},
 		&TimeoutNow{Header: header, Term: 5, Named: true, LeaderLast: 1000},
 		&TimeoutNowResponse{Term: 5, Started: true, Incarnation: 65536},
-		&ForwardRequest{Header: header, Kind: ForwardPropose, Payload: []byte("set x 1")},
+		&ForwardRequest{Header: header, Kind: ForwardPropose, Payload: []byte("set x 1"), KeptFrom: 1001, Number: 9},
 		&ForwardResponse{Code: CodeNotLeader, Term: 5, Leader: "node-3", Address: "10.0.0.3:7000",
 			Message: "raft: not the leader: that is node-3 at 10.0.0.3:7000"},
 		&ForwardResponse{Code: CodeOK, Index: 1004, Term: 5, Payload: []byte("ok")},

@@ -68,7 +68,7 @@ func releasedSamples() []sample {
 	encodeList := func(l *CommandList) ([]byte, error) {
 		return append(BeginCommandList(l.Ticket, int(l.Count), len(l.Entries)), l.Entries...), nil
 	}
-	outcomes := ApplyErrors{}.AppendOutcome(nil, Result{Index: 1004, Term: 5, Response: []byte("ok")}, nil)
+	outcomes := AppendSuccess(nil, Result{Index: 1004, Term: 5, Response: []byte("ok")})
 
 	return []sample{
 		messageSample("full", VoteRequest{Header: header, Term: 5, LastLogIndex: 1000, LastLogTerm: 4, PreVote: true, Transfer: true, Added: 17,

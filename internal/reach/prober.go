@@ -13,6 +13,9 @@ import (
 // A round begins with a padded probe. If that fails, or is too slow for a heartbeat, a bare one follows. Its result tells a
 // slow link from a distant peer, and lost packets from a peer that is down.
 //
+// On a thin link the padding would hold up heartbeats, and take much of the bandwidth. So such a link gets a part of it, and
+// the result is scaled. Only the whole padding shows a wrong MTU, so it returns once the link is fast.
+//
 // A link that works rests unless it is needed, see [Seat.Needs]. None rests while a needed one fails or is slow, because the others
 // may have to stand in for it.
 
@@ -24,6 +27,9 @@ const (
 	// whoever vouches for the peer of a lost link has reached it since the failures began.
 	lossTimeouts = 5
 )
+
+// thinShare is the fraction of the padding that a thin link gets. That exceeds an ordinary packet.
+const thinShare = 5
 
 // Settings are those of the node or host.
 type Settings struct{ HeartbeatInterval, ElectionTimeout time.Duration }
@@ -46,6 +52,7 @@ type round struct {
 	call           uint64        // the serial of the one under way; 0: none
 	padded         *result       // of this round, if the bare probe is next or under way
 	hasTurn        bool          // its next round takes place even if it is not needed
+	thinTrip       time.Duration // the shortest time of a probe since the link is thin; 0: it is not
 
 	reachedAt, failingSince time.Duration // reachedAt is 0 while no probe was answered
 	vouchedBy               proto.NodeID
@@ -172,9 +179,12 @@ func (p *Prober) nextPeriod(now time.Duration) time.Duration {
 var padding [proto.ProbeBytes]byte
 
 func (p *Prober) call(now time.Duration, i int) Call {
-	r, probe, timeout := &p.rounds[i], proto.Probe{}, p.settings.ElectionTimeout/2 // as for a heartbeat
+	r, probe, timeout := &p.rounds[i], proto.Probe{}, p.settings.ElectionTimeout/2 // a heartbeat needs the other half for queues
 	if r.padded == nil {
 		r.beganAt, probe.Padding, timeout = now, padding[:], paddedTimeouts*p.settings.ElectionTimeout
+		if r.thinTrip > 0 {
+			probe.Padding, timeout = padding[:len(padding)/thinShare], r.thinTrip+2*timeout/thinShare // others' packets count for more
+		}
 		for k, l := range p.table {
 			if k != i && !l.isReached() && len(probe.Peers) < proto.MaxProbedPeers {
 				probe.Peers = append(probe.Peers, string(l.Peer))
@@ -201,18 +211,22 @@ func (p *Prober) End(now time.Duration, c Call, response proto.PeerResponse, err
 		p.readAnswer(now, c.To, answer.Payload)
 	}
 	padded := cmp.Or(r.padded, &last)
-	if r.padded == nil && (last.err != nil || last.took >= p.settings.ElectionTimeout/2) {
+	if r.padded == nil && (last.err != nil || last.took >= p.settings.ElectionTimeout/2 || r.thinTrip > 0) {
 		r.padded = &last
 		return ""
 	}
 	r.padded = nil
+	if !p.gauge(r, padded, last) {
+		r.dueAt = now
+		return ""
+	}
 	switch {
 	case padded.err == nil && last.err == nil:
 		p.succeed(now, i, padded.took)
 		r.reachedAt = max(1, now)
 		return ""
 	case padded.err == nil && isTimeout(last.err):
-		finding = fmt.Sprintf("it is too distant: it answers after %v, and heartbeats wait for %v: raise ElectionTimeout to %v or more on all members",
+		finding = fmt.Sprintf("it is too distant: it answers after %v, and a round trip must be below %v: raise ElectionTimeout to %v or more on all members",
 			padded.took.Round(time.Millisecond), p.settings.ElectionTimeout/2, (3 * padded.took).Round(time.Millisecond))
 	case last.err == nil:
 		finding = fmt.Sprintf("it answers small messages, but not one of %d KiB: check the MTU and the bandwidth of the link", proto.ProbeBytes>>10)
@@ -227,6 +241,24 @@ func (p *Prober) End(now time.Duration, c Call, response proto.PeerResponse, err
 		return ""
 	}
 	return finding
+}
+
+// gauge decides whether a link is thin, and scales the time of its padded probe. It reports false if that has shown too little.
+func (p *Prober) gauge(r *round, padded *result, bare result) (counts bool) {
+	timeout := p.settings.ElectionTimeout
+	switch {
+	case r.thinTrip == 0 && (isTimeout(padded.err) || bare.err == nil && padded.took-bare.took >= timeout/2):
+		r.thinTrip = padded.took
+	case r.thinTrip > 0 && bare.err == nil:
+		r.thinTrip = min(r.thinTrip, bare.took)
+		transfer := thinShare * (padded.took - r.thinTrip)
+		if padded.err == nil && transfer < timeout/4 {
+			r.thinTrip = 0
+			return false
+		}
+		padded.took = r.thinTrip + transfer
+	}
+	return true
 }
 
 func (p *Prober) succeed(now time.Duration, i int, took time.Duration) {

@@ -214,3 +214,33 @@ func TestNoLinkRestsWhileANeededOneFails(t *testing.T) {
 		require.NotEmpty(t, m.probers["b"].Table().To(proto.NodeID(peer)).Failure, string(peer))
 	}
 }
+
+// The whole padding would hold up the heartbeats of a thin link for an election timeout.
+func TestThinLinkGetsLessPadding(t *testing.T) {
+	m, largest := newMesh(3), 0
+	atRate := func(rate, mtu int) {
+		m.way = func(_, _ proto.NodeID, size int) (time.Duration, error) {
+			if largest = max(largest, size); size > mtu {
+				return time.Hour, nil
+			}
+			return time.Duration(100+size*1000/rate) * time.Millisecond, nil
+		}
+		m.pass(20 * timeout)
+		largest = 0
+		m.pass(20 * timeout)
+	}
+	atRate(20<<10, 1<<20)
+	require.Less(t, largest, proto.ProbeBytes/4)
+	require.InDelta(t, 600*time.Millisecond, m.probers["a"].Table().To("b").took, float64(20*time.Millisecond), "as for the whole padding")
+	require.Empty(t, m.cutOff())
+
+	atRate(4<<10, 1<<20)
+	require.NotEmpty(t, m.cutOff())
+
+	atRate(10<<20, 9000)
+	require.NotEmpty(t, m.cutOff(), "a part of the padding passes a wrong MTU")
+
+	atRate(10<<20, 1<<20)
+	require.Greater(t, largest, proto.ProbeBytes)
+	require.Empty(t, m.cutOff())
+}

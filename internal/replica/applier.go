@@ -26,6 +26,7 @@ type applier struct {
 	machine   MachineFuncs
 	sessions  *session.Table
 	values    *valueLog
+	responses *responseKeeper
 	now       func() time.Duration
 	replica   reporter
 	stopped   atomic.Bool     // the node is stopping, so leave the rest of the task
@@ -71,7 +72,7 @@ type reporter interface {
 
 func newApplier(machine MachineFuncs, sessions *session.Table, storage store.Storage, readBytes int,
 	now func() time.Duration, replica reporter) *applier {
-	a := &applier{machine: machine, sessions: sessions, values: new(valueLog), storage: storage, readBytes: readBytes, now: now, replica: replica}
+	a := &applier{machine: machine, sessions: sessions, values: new(valueLog), responses: new(responseKeeper), storage: storage, readBytes: readBytes, now: now, replica: replica}
 	a.ctx, a.cancel = context.WithCancel(context.Background())
 	return a
 }
@@ -242,6 +243,7 @@ func (a *applier) applyChunk() error {
 		return nil
 	}
 	a.values.add(a.commands, a.results, a.steps)
+	a.responses.add(a.commands, a.results)
 	a.answering = true
 	a.answer()
 	a.answering = false

@@ -35,7 +35,7 @@ type Env interface {
 	// NamePeers says whom the requests that follow may go to. They wait until the transport has the addresses.
 	NamePeers(map[proto.NodeID]proto.Candidates)
 	// Send sends a request, and reports the result with [Replica.Answered]. For entries it uses
-	// [Replica.AppendAnswered], [Replica.AppendLost] or [Replica.AppendUnsent].
+	// [Replica.AppendAnswered], [Replica.AppendLost] or [Replica.AppendUnsent]. Before that it may report [Replica.BytesMoved].
 	Send(core.Request)
 	// Call makes a call for a procedure, until ctx ends, and passes the outcome to done. It also works between
 	// two disks.
@@ -159,6 +159,11 @@ func (r *Replica) Answered(sent core.Request, response proto.PeerResponse, err e
 // AppendAnswered reports the response to an AppendEntries of a term.
 func (r *Replica) AppendAnswered(peer proto.NodeID, term proto.Term, response *proto.AppendResponse) {
 	postCopy(&r.Inbox, &r.Inbox.responses, core.ResponseReceived{From: peer, Term: term, Response: response})
+}
+
+// BytesMoved reports that entries or a chunk of a term are slow to arrive, and on their way.
+func (r *Replica) BytesMoved(peer proto.NodeID, term proto.Term) {
+	r.Post(core.BytesMoved{To: peer, Term: term})
 }
 
 // AppendLost reports that some AppendEntries of a term, or their responses, were lost.

@@ -25,8 +25,11 @@ type flight struct {
 	bytes      int          // of their entries
 
 	ticket     uint64 // 0: it is no list
+	number     uint64 // see [proto.ForwardRequest]; 0: the transport reports losses
 	leftAt     time.Duration
 	isAnswered bool
+
+	kept map[proto.Index][]byte // by the [responseKeeper]
 
 	// Callers use these too.
 	waiting atomic.Int32 // callers that have not left
@@ -46,9 +49,10 @@ type passenger struct {
 	entry  []byte      // encoded
 	values valueWatch
 
-	hasOutcome bool // from the leader
-	result     proto.Result
-	err        error
+	hasOutcome    bool // from the leader
+	lacksResponse bool // see [proto.ForwardResponse]
+	result        proto.Result
+	err           error
 }
 
 // forwardKinds maps the kind of an entry to that of the request which forwards it alone. The payload is the data of the entry.
@@ -93,6 +97,7 @@ func (f *flight) start() {
 	}
 	f.task.procedure, f.task.done, f.leftAt = procedure.NewForwardCommands(f.call()), f.end, r.env.Now()
 	r.forwarder.noteCall(f)
+	r.responses.begin(f)
 	r.beginInTurn(f.leftAt, &f.task)
 }
 
@@ -118,7 +123,12 @@ func (f *flight) leave() {
 }
 
 func (f *flight) call() procedure.CommandCall {
-	call := procedure.CommandCall{Leader: f.leader, Timeouts: f.limits.timeouts, Answered: f.answered}
+	w := &f.replica.forwarder
+	if !f.replica.settings.TransportReportsLosses {
+		w.lastNumber++
+		f.number = w.lastNumber
+	}
+	call := procedure.CommandCall{Leader: f.leader, Number: f.number, Timeouts: f.limits.timeouts, Flight: f}
 	for _, p := range f.passengers {
 		call.Deadline = max(call.Deadline, p.caller.forwarding().Deadline)
 	}
@@ -127,7 +137,6 @@ func (f *flight) call() procedure.CommandCall {
 		call.Kind, call.Payload = forwardKinds[proto.EntryKind(kind)], data
 		return call
 	}
-	w := &f.replica.forwarder
 	if w.lists == nil {
 		w.lists = map[uint64]*flight{}
 	}
@@ -140,8 +149,8 @@ func (f *flight) call() procedure.CommandCall {
 	return call
 }
 
-// answered ends the waits for the commands that the leader has not applied. It returns the last index of the others.
-func (f *flight) answered(response *proto.ForwardResponse) (last proto.Index, err error) {
+// Answered implements [procedure.Flight]. It ends the waits for the commands that the leader has not applied.
+func (f *flight) Answered(response *proto.ForwardResponse) (last proto.Index, err error) {
 	if f.ticket == 0 {
 		f.record(&f.passengers[0], response)
 	} else if err := f.readList(response); err != nil {
@@ -209,7 +218,7 @@ func (f *flight) recordAll(list proto.OutcomeList) (err error) {
 
 func (f *flight) record(p *passenger, response *proto.ForwardResponse) {
 	p.result, p.err = procedure.CommandOutcome(response, f.leader, f.replica.settings.Procedures.ApplyErrors)
-	p.hasOutcome = true
+	p.hasOutcome, p.lacksResponse = true, response.OmitsPayload
 }
 
 // outcomesResponder returns the function that takes the driver's answer to a ForwardOutcomes. A turn gives that answer,
@@ -243,6 +252,7 @@ func (r *Replica) receiveOutcomes(request *proto.ForwardRequest) error {
 func (f *flight) end(_ proto.Result, err error) {
 	f.cancel()
 	f.replica.forwarder.noteAnswer(f)
+	kept := f.replica.responses.end(f)
 	for i := range f.passengers {
 		switch p := &f.passengers[i]; {
 		case p.caller == nil:
@@ -251,7 +261,7 @@ func (f *flight) end(_ proto.Result, err error) {
 		case err != nil:
 			p.complete(proto.Result{}, &proto.OutcomeUnknownError{Index: p.result.Index, Term: p.result.Term, Cause: err})
 		default:
-			p.complete(p.result, p.err)
+			p.complete(p.outcomeWith(kept))
 		}
 	}
 	if f.ticket != 0 {

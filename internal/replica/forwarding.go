@@ -61,6 +61,9 @@ func (c *forwardingCallback) completeInAnyOrder(result proto.Result, err error) 
 type forwarder struct {
 	lists  map[uint64]*flight // the unanswered ones, by ticket
 	latest [2]*flight         // the last calls, while they are unanswered
+
+	lastNumber uint64
+	inquiry    inquiry
 }
 
 // forwardDelay is how long an unanswered call may hold back later commands. It limits the rate of calls under load, and is

@@ -36,12 +36,15 @@ func (gs *guests) answer(ctx context.Context) []byte {
 // outcomeLists returns at least one encoded [proto.OutcomeList]. None is larger than a batch of entries, unless one outcome is.
 func (gs *guests) outcomeLists() (lists [][]byte) {
 	const typicalBytes = 16
-	settings := &gs.replica.settings
 	list := proto.OutcomeList{Ticket: gs.ticket, Outcomes: make([]byte, 0, typicalBytes*len(gs.commands))}
 	for i := range gs.commands {
 		g, before := &gs.commands[i], list
-		list.Outcomes = settings.Procedures.ApplyErrors.AppendOutcome(list.Outcomes, g.result, g.err)
-		if i > 0 && len(list.Outcomes) > settings.Core.MaxBatchBytes {
+		if g.err == nil && len(g.result.Response) <= largeResponse {
+			list.Outcomes = proto.AppendSuccess(list.Outcomes, g.result)
+		} else {
+			list.Outcomes = proto.AppendOutcome(list.Outcomes, gs.replica.commandResponse(gs.keptFrom, g.result, g.err))
+		}
+		if i > 0 && len(list.Outcomes) > gs.replica.settings.Core.MaxBatchBytes {
 			lists = append(lists, before.Marshal())
 			list.First, list.Outcomes = uint64(i), slices.Delete(list.Outcomes, 0, len(before.Outcomes))
 		}

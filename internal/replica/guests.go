@@ -18,7 +18,8 @@ type guests struct {
 	replica  *Replica
 	from     proto.NodeID
 	ticket   uint64
-	batches  []*batch // of the inbox, which have got the commands
+	keptFrom proto.Index // of the request
+	batches  []*batch    // of the inbox, which have got the commands
 	commands []guest
 	enqueued int          // how many have entered the inbox, or were refused before
 	left     atomic.Int32 // commands without an outcome
@@ -56,7 +57,8 @@ func (r *Replica) newGuests(request *proto.ForwardRequest) (*guests, error) {
 	if err := list.Unmarshal(request.Payload); err != nil {
 		return nil, err
 	}
-	gs := &guests{done: make(chan struct{}), replica: r, from: request.From, ticket: list.Ticket, commands: slices.Grow(spareGuests.take(), int(list.Count))[:list.Count]}
+	gs := &guests{done: make(chan struct{}), replica: r, from: request.From, ticket: list.Ticket, keptFrom: request.KeptFrom}
+	gs.commands = slices.Grow(spareGuests.take(), int(list.Count))[:list.Count]
 	gs.left.Store(int32(list.Count) + 1)
 	for i := range gs.commands {
 		g := &gs.commands[i]

@@ -65,6 +65,8 @@ type Replica struct {
 	lacksChecker  bool // never changes
 	lease         leaseView
 	values        valueLog
+	responses     responseKeeper
+	served        servedCalls
 	isAsleep      atomic.Bool
 	shortfall     atomic.Pointer[membership.Shortfall] // nil: none
 	knowsLeader   atomic.Bool
@@ -100,6 +102,8 @@ type Settings struct {
 	Admit      func(context.Context, proto.JoinRequest) error
 
 	MaxCommandBytes, MaxSessions, SessionReplyBytes int
+
+	TransportReportsLosses bool // see served_calls.go
 
 	ForwardProposals bool
 	RequireExisting  bool

@@ -34,6 +34,10 @@ func (r *Replica) Receive(request proto.PeerRequest, respond proto.Responder) {
 // HandleForward serves a call that another member makes for one of its callers, and never forwards it again. An error
 // means that nothing was accepted. status encodes the status for a peer. It blocks.
 func (r *Replica) HandleForward(ctx context.Context, request *proto.ForwardRequest, status func() ([]byte, error)) (*proto.ForwardResponse, error) {
+	if request.Number != 0 {
+		r.served.begin(request)
+		defer r.served.end(request)
+	}
 	received := newOutcome[proto.PeerResponse]()
 	r.Receive(request, received.set)
 	if !arrives(ctx, r.env, received.ready) {
@@ -56,10 +60,13 @@ func (r *Replica) HandleForward(ctx context.Context, request *proto.ForwardReque
 		return respond(nil, fmt.Errorf("%w: a call of kind %d has a payload", proto.ErrInvalidMessage, kind))
 	case kind == proto.ForwardStatus:
 		return respond(status())
+	case kind == proto.ForwardServed:
+		return respond(r.served.of(request.From), nil)
 	case kind == proto.ForwardCommands:
 		return respond(r.proposeAllFor(ctx, request))
 	default:
-		return r.settings.Procedures.ApplyErrors.NewCommandResponse(r.proposeFor(ctx, request)), nil
+		result, err := r.proposeFor(ctx, request)
+		return r.commandResponse(request.KeptFrom, result, err), nil
 	}
 }
 

@@ -88,7 +88,7 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 		hasStaleTicket: isStale,
 	}
 	r.isSaving.Store(false)
-	r.applier.values, r.applier.lastCommand = &r.values, found.LastCommand
+	r.applier.values, r.applier.responses, r.applier.lastCommand = &r.values, &r.responses, found.LastCommand
 	r.applier.alreadyApplied, r.applier.reached = d.Progress()
 	r.applier.recent.after, r.applier.checkpointed = r.applier.reached, found.Checkpoint.Index
 	r.resumeFeed(found.Checkpoint)

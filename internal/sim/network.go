@@ -154,11 +154,14 @@ func (n *Network) Send(from, to int, message any, deliver func()) {
 // Stream carries messages from one node to another in order, as a connection does. A lost message breaks it, and
 // all later messages are lost too.
 type Stream struct {
+	OnProgress func() // is called while messages to the other end wait for a slow link; may be nil
+
 	network  *Network
 	from, to int
 	broken   bool
 	onBroken func()
 	last     [2]time.Duration // when the last message of each direction arrives
+	reportAt time.Duration    // of the last call of OnProgress that is scheduled
 }
 
 // NewStream opens a stream. onBroken is called once when its sender learns that
@@ -186,6 +189,9 @@ func (s *Stream) carry(direction, from, to int, message any, deliver func()) {
 		s.Break()
 		return
 	}
+	if direction == 0 && s.OnProgress != nil {
+		s.reportProgress(n.world.now + queued)
+	}
 	at := max(n.world.now+queued+n.travel(from, to), s.last[direction])
 	s.last[direction] = at
 	n.world.After(at-n.world.now, func() {
@@ -200,6 +206,19 @@ func (s *Stream) carry(direction, from, to int, message any, deliver func()) {
 			deliver()
 		}
 	})
+}
+
+func (s *Stream) reportProgress(until time.Duration) {
+	const interval = 200 * time.Millisecond
+	n := s.network
+	for at := max(s.reportAt, n.world.now) + interval; at < until; at += interval {
+		s.reportAt = at
+		n.world.After(at-n.world.now, func() {
+			if !s.broken && !n.IsCut(s.from, s.to) && !n.IsCut(s.to, s.from) {
+				s.OnProgress()
+			}
+		})
+	}
 }
 
 // Break breaks the stream. Its sender learns that soon, late, or never.

@@ -68,7 +68,7 @@ func (h *hold) advance(t *part.Turn, p *part.Follower, log Log) bool {
 		t.Warn("cannot hold log", p.ID(), "the entries after its snapshot are gone, because the disk is full or commands come faster than "+
 			"it receives: it needs another snapshot")
 	}
-	hasFailed := p.Match() < h.after && !h.retains || t.LacksCompacted(p) || t.Now >= h.movedAt+t.StallTime()
+	hasFailed := p.Match() < h.after && !h.retains || t.LacksCompacted(p) || t.Now >= max(h.movedAt, p.MovedAt())+t.StallTime()
 	keepsUp := h.keepsUp(t) && p.Next() > last // a compaction could take what is not sent yet
 	switch {
 	case hasFailed, p.Match() >= h.target && keepsUp && !p.Machine.IsLacking:

@@ -78,7 +78,7 @@ func (l *Leadership) Excuse(t *part.Turn, load Load) {
 	}
 	for _, p := range t.Followers {
 		if max(t.Commit(), p.Match()) < s.Index && t.Configuration().Votes(p.ID()) {
-			s.movedAt = max(s.movedAt, p.AdvancedAt)
+			s.movedAt = max(s.movedAt, p.AdvancedAt, p.MovedAt())
 		}
 		if t.Commit() < s.Index && t.Configuration().Votes(p.ID()) {
 			bytes, entries := p.OldestInflight()

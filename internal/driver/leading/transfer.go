@@ -32,6 +32,7 @@ type transfer struct {
 type waiter struct {
 	transfer
 	successor proto.NodeID
+	term      proto.Term // in which it began
 	deadline  time.Duration
 	fence     proto.Index // an entry that a successor lacks if it campaigns unheard; 0: none was needed
 	end       string      // why the handover has ended then
@@ -107,7 +108,7 @@ func (l *Leadership) begin(t *part.Turn, to proto.NodeID) core.Event {
 		l.endWait(t, l.waiter.inDoubt("a later transfer has begun"))
 	}
 	l.offered = offer{} // its reason has no bearing on this handover
-	l.waiter, l.postponed = &waiter{transfer: *l.postponed, successor: to, deadline: t.Now + 2*t.ElectionTimeout()}, nil
+	l.waiter, l.postponed = &waiter{transfer: *l.postponed, successor: to, term: t.Term(), deadline: t.Now + 2*t.ElectionTimeout()}, nil
 	return core.HandoverRequested{To: to, IsNamed: l.waiter.To != ""}
 }
 
@@ -139,7 +140,7 @@ func (l *Leadership) Settle(t *part.Turn) core.Event {
 		l.endWait(t, fmt.Errorf("%w: %s", proto.ErrTransferFailed, w.end))
 	case !t.Leads() && leader != "":
 		l.endWait(t, fmt.Errorf("%w: %s leads now, in term %d", proto.ErrTransferFailed, leader, t.Term()))
-	case t.Now >= w.deadline:
+	case t.Now >= w.deadline, w.Leaves && !t.Leads() && t.Term() == w.term: // it has lost its majority, and nobody asks for its vote
 		l.endWait(t, w.inDoubt("no majority has shown who leads"))
 	}
 	return nil

@@ -180,6 +180,9 @@ func (e env) Call(_ context.Context, a procedure.AskPeer, done func(*proto.Forwa
 			if a.Request.Kind == proto.ForwardSessionCommand && err == errTimeout {
 				n.world.Count("forwarded attempts without an answer")
 			}
+			if a.Request.Kind == proto.ForwardServed && err == nil && len(response.Payload) > 0 {
+				n.world.Count("questions about slow calls")
+			}
 			done(response, err)
 		}
 	})

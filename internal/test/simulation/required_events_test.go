@@ -24,6 +24,8 @@ var requiredEvents = []string{
 	"lists given up by their leader",
 	"commands of jobs done", "commands of jobs refused", "retries of jobs refused", "commands of jobs refused by a node that leads again",
 	"forwarded attempts without an answer",
+	"entries that were seen to move",
+	"questions about slow calls",
 	"sessions opened", "sessions closed", "sessions expired",
 	"commands in sessions done", "commands in sessions unknown", "commands in sessions refused",
 	"retries in sessions", "retries found executed", "late copies of commands in sessions", "replies dropped",

@@ -174,6 +174,14 @@ func (n *node) stream(id proto.NodeID, m *proto.AppendEntries) {
 		n.closeStream(id)
 		p = &peerStream{term: m.Term, to: n.find(id)}
 		p.stream = n.network.NewStream(n.number, p.to.number, func() { lose(errTimeout) })
+		if n.number%2 == 0 { // not every transport knows that
+			p.stream.OnProgress = func() {
+				if n.isInEpoch(epoch) {
+					n.world.Count("entries that were seen to move")
+					n.replica.BytesMoved(id, m.Term)
+				}
+			}
+		}
 		n.peers[id] = p
 	}
 	b, to := mustEncode(m), p.to

@@ -14,6 +14,8 @@ import (
 // PipeNetwork provides connections as in-process pipes, because sockets cannot run in a
 // bubble of virtual time.
 type PipeNetwork struct {
+	wires *wires // nil: bytes arrive at once
+
 	mu        sync.Mutex // guards listeners
 	listeners map[string]*pipeListener
 }
@@ -33,21 +35,42 @@ func (n *PipeNetwork) Listen(address string) net.Listener {
 // Dialer returns a dial function for the node whose listen address is, or last was, from.
 func (n *PipeNetwork) Dialer(from string) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, address string) (net.Conn, error) {
-		n.mu.Lock()
-		l := n.listeners[address]
-		n.mu.Unlock()
-		if l == nil {
-			return nil, fmt.Errorf("nobody listens at %s: %w", address, syscall.ECONNREFUSED)
+		client, server, err := n.connect(ctx, from, address)
+		if err != nil {
+			return nil, err
 		}
-		client, server := Pipe(from, address)
-		select {
-		case l.accept <- server:
-			return client, nil
-		case <-l.closed:
-			return nil, fmt.Errorf("nobody listens at %s any more: %w", address, syscall.ECONNREFUSED)
-		case <-ctx.Done():
-			return nil, ctx.Err()
+		if err := n.offer(ctx, address, server); err != nil {
+			client.Close()
+			server.Close()
+			return nil, err
 		}
+		return client, nil
+	}
+}
+
+func (n *PipeNetwork) connect(ctx context.Context, from, to string) (client, server net.Conn, err error) {
+	if n.wires != nil {
+		return n.wires.connect(ctx, from, to)
+	}
+	client, server = Pipe(from, to)
+	return client, server, nil
+}
+
+// offer has the listener at an address accept a connection.
+func (n *PipeNetwork) offer(ctx context.Context, address string, server net.Conn) error {
+	n.mu.Lock()
+	l := n.listeners[address]
+	n.mu.Unlock()
+	if l == nil {
+		return fmt.Errorf("nobody listens at %s: %w", address, syscall.ECONNREFUSED)
+	}
+	select {
+	case l.accept <- server:
+		return nil
+	case <-l.closed:
+		return fmt.Errorf("nobody listens at %s any more: %w", address, syscall.ECONNREFUSED)
+	case <-ctx.Done():
+		return ctx.Err()
 	}
 }
 

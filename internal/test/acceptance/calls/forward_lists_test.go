@@ -357,8 +357,10 @@ func (r *repeater) ApplyBatch(commands []raft.Command, results []raft.ApplyResul
 
 func TestLargeResponsesToAListComeInSeveralMessages(t *testing.T) {
 	t.Parallel()
-	const copies, commands = 70 << 10, 40 // each response needs a message
-	withListing(t, fixture.Options{Machine: func(raft.NodeID) raft.StateMachine { return &repeater{copies: copies} }}, func(t *testing.T, l *listing) {
+	const copies, commands = 20 << 10, 40
+	options := fixture.Options{Machine: func(raft.NodeID) raft.StateMachine { return &repeater{copies: copies} }}
+	options.Each = func(_ raft.NodeID, config *raft.Config) { config.MaxBatchBytes = 64 << 10 } // each response needs a message
+	withListing(t, options, func(t *testing.T, l *listing) {
 		var isOverloaded atomic.Bool
 		isOverloaded.Store(true)
 		l.setFault(func(_ context.Context, r *raft.ForwardRequest) error {
@@ -387,7 +389,7 @@ func TestLargeResponsesToAListComeInSeveralMessages(t *testing.T) {
 		}
 		require.Less(t, time.Since(began), commands/2*callTime, "the messages do not wait for each other")
 		require.Equal(t, []int{commands}, l.takeLists())
-		require.Less(t, l.largest, 256<<10)
+		require.Less(t, l.largest, 64<<10)
 	})
 }
 
