@@ -43,6 +43,9 @@ spec:
   serviceName: kv
   replicas: 3
   podManagementPolicy: Parallel # no pod is ready before all three have run
+  updateStrategy:
+    type: OnDelete # a new template stops no pod: update.sh does that
+    rollingUpdate: null # clears the default of an existing StatefulSet, which OnDelete does not allow
   selector:
     matchLabels:
       app: kv

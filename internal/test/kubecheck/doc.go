@@ -1,3 +1,3 @@
-// Package kubecheck tests the Kubernetes manifest and the Dockerfile of kv_store without a cluster. It
+// Package kubecheck tests the Kubernetes manifest, the Dockerfile and the update script of kv_store without a cluster. It
 // is a separate module, because it needs the API types of Kubernetes.
 package kubecheck

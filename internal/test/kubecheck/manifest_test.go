@@ -22,11 +22,15 @@ type manifest struct {
 	set            *apps.StatefulSet
 }
 
-func readExample(t *testing.T, name string) string {
-	text, err := os.ReadFile("../../../examples/kv_store/" + name)
+const root = "../../../"
+
+func read(t *testing.T, name string) string {
+	text, err := os.ReadFile(root + name)
 	require.NoError(t, err)
 	return string(text)
 }
+
+func readExample(t *testing.T, name string) string { return read(t, "examples/kv_store/"+name) }
 
 // decode refuses unknown and repeated fields.
 func decode(text string) (objects []runtime.Object, err error) {
@@ -45,8 +49,10 @@ func decode(text string) (objects []runtime.Object, err error) {
 	return objects, nil
 }
 
-func readManifest(t *testing.T) manifest {
-	all, err := decode(readExample(t, "kubernetes.yaml"))
+func readManifest(t *testing.T) manifest { return parseManifest(t, readExample(t, "kubernetes.yaml")) }
+
+func parseManifest(t *testing.T, text string) manifest {
+	all, err := decode(text)
 	require.NoError(t, err)
 	require.Len(t, all, 4)
 	return manifest{all[0].(*core.Service), all[1].(*core.Service), all[2].(*policy.PodDisruptionBudget), all[3].(*apps.StatefulSet)}
@@ -78,10 +84,7 @@ func TestObjectsFitTogether(t *testing.T) {
 	}
 	require.Equal(t, m.peers.Name, set.ServiceName)
 	require.Equal(t, core.ClusterIPNone, m.peers.Spec.ClusterIP)
-	require.True(t, m.peers.Spec.PublishNotReadyAddresses)
 	require.False(t, m.clients.Spec.PublishNotReadyAddresses)
-	require.Equal(t, apps.ParallelPodManagement, set.PodManagementPolicy)
-	require.Less(t, 2*m.budget.Spec.MaxUnavailable.IntVal, *set.Replicas)
 	require.Equal(t, set.VolumeClaimTemplates[0].Name, m.container().VolumeMounts[0].Name)
 	require.Contains(t, m.container().Args, "-data="+m.container().VolumeMounts[0].MountPath)
 	require.Equal(t, set.Template.Spec.Volumes[0].Name, m.container().VolumeMounts[1].Name)

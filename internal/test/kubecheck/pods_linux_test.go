@@ -38,7 +38,7 @@ func newPods(t *testing.T) *pods {
 		subnet:     fmt.Sprintf("127.%d.%d.", 1+rand.IntN(250), rand.IntN(250)),
 	}
 	for _, run := range regexp.MustCompile(`(?m)^RUN (.*)`).FindAllStringSubmatch(dockerfile, -1) {
-		p.run("sh", "-c", "cd ../../.. && "+strings.ReplaceAll(run[1], "/out", p.image))
+		p.run("sh", "-c", "cd "+root+" && "+strings.ReplaceAll(run[1], "/out", p.image))
 	}
 	p.secrets, p.token = t.TempDir(), strings.TrimSpace(p.raftctl("keygen"))
 	require.NoError(t, os.WriteFile(p.secrets+"/key", []byte(p.raftctl("keygen")), 0o600))
@@ -105,6 +105,13 @@ func (p *pods) await(i int, probe *core.Probe) {
 	require.Eventually(p, func() bool { return p.passes(i, probe) }, time.Minute, 20*time.Millisecond, "%s of pod %d", probe.HTTPGet.Path, i)
 }
 
+// answersUpdate reports whether the command with which update.sh asks a pod succeeds.
+func (p *pods) answersUpdate(i int) bool {
+	command := regexp.MustCompile(`kubectl exec \S+ -- (.*) >`).FindStringSubmatch(readExample(p.T, "update.sh"))[1]
+	words := strings.Fields(strings.ReplaceAll(command, "127.0.0.1", p.ip(i)))
+	return exec.Command(p.image+words[0], words[1:]...).Run() == nil
+}
+
 // awaitServing requires that a pod has the first write as soon as it is ready.
 func (p *pods) awaitServing(i int) {
 	p.await(i, p.container().ReadinessProbe)
@@ -131,6 +138,7 @@ func TestPodsStartRollScaleAndRestore(t *testing.T) {
 	replicas := int(*p.set.Spec.Replicas)
 	for i := range replicas {
 		require.False(t, p.passes(0, p.container().ReadinessProbe))
+		require.False(t, p.answersUpdate(0))
 		p.newVolume(i)
 		p.start(i)
 	}
@@ -146,6 +154,7 @@ func TestPodsStartRollScaleAndRestore(t *testing.T) {
 
 	for i := range replicas {
 		p.stop(i)
+		require.Eventually(t, func() bool { return p.answersUpdate((i + 1) % replicas) }, time.Minute, 20*time.Millisecond, "while pod %d is down", i)
 		if i > 0 {
 			p.newVolume(i)
 		}
