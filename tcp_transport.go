@@ -14,7 +14,7 @@ import (
 // TCPTransport is the [Transport] between processes. It keeps two connections to each peer, so that heartbeats never
 // wait behind bulk data, and reconnects by itself. Followers notice within milliseconds that their leader's process has
 // ended. A wrapper keeps that ability only if it embeds the *TCPTransport, and sees entries in OpenAppendStream, not in
-// CallAppend.
+// CallAppend. Only without a wrapper does the node learn that bytes are still moving, which thin links need.
 //
 // [WithKey] or [WithTLS] encrypts and authenticates connections. Without them or [WithPlainText], connections stay on
 // loopback: Start fails with [ErrConfig] if the node would listen elsewhere, or if a peer is elsewhere.
@@ -120,7 +120,7 @@ func WithDialer(dial func(ctx context.Context, address string) (net.Conn, error)
 }
 
 // WithReceiveBudget bounds the bytes of unanswered requests over all connections, but always admits one. At the bound,
-// entries and snapshots wait, and their connections break after the timeout. Default 256 MiB.
+// entries and snapshots wait. Default 256 MiB.
 func WithReceiveBudget(bytes int) TCPOption {
 	return func(o *tcpOptions) { o.ReceiveBudget = bytes }
 }
@@ -139,9 +139,9 @@ func WithMaxConnections(connections int) TCPOption {
 // NewTCPTransport returns a transport that knows the addresses of peers, each "host:port". It does nothing until the
 // node starts.
 //
-// timeout should be a quarter to a whole election timeout. 0 means one second. It bounds connecting, each write of 64
-// KiB, the answer to a vote or a heartbeat, and other calls whose ctx has no deadline. A connection that is silent for
-// 1.5 times as long counts as broken.
+// timeout must exceed a round trip, and the election timeout is a good value. 0 means one second. It bounds each round
+// trip of connecting, and the answer to a vote or a heartbeat. Other calls whose ctx has no deadline get it from when
+// their bytes last moved. A connection lives while bytes arrive, and breaks after 1.5 timeouts without any.
 func NewTCPTransport(peers map[NodeID]string, timeout time.Duration, options ...TCPOption) *TCPTransport {
 	return &TCPTransport{transport.NewTCP(peers, timeout, func(o *transport.TCPOptions) {
 		for _, option := range options {

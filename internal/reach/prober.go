@@ -179,7 +179,7 @@ func (p *Prober) nextPeriod(now time.Duration) time.Duration {
 var padding [proto.ProbeBytes]byte
 
 func (p *Prober) call(now time.Duration, i int) Call {
-	r, probe, timeout := &p.rounds[i], proto.Probe{}, p.settings.ElectionTimeout/2 // a heartbeat needs the other half for queues
+	r, probe, timeout := &p.rounds[i], proto.Probe{}, p.settings.ElectionTimeout/2 // as for a heartbeat
 	if r.padded == nil {
 		r.beganAt, probe.Padding, timeout = now, padding[:], paddedTimeouts*p.settings.ElectionTimeout
 		if r.thinTrip > 0 {
@@ -226,7 +226,7 @@ func (p *Prober) End(now time.Duration, c Call, response proto.PeerResponse, err
 		r.reachedAt = max(1, now)
 		return ""
 	case padded.err == nil && isTimeout(last.err):
-		finding = fmt.Sprintf("it is too distant: it answers after %v, and a round trip must be below %v: raise ElectionTimeout to %v or more on all members",
+		finding = fmt.Sprintf("it is too distant: it answers after %v, and heartbeats wait for %v: raise ElectionTimeout to %v or more on all members",
 			padded.took.Round(time.Millisecond), p.settings.ElectionTimeout/2, (3 * padded.took).Round(time.Millisecond))
 	case last.err == nil:
 		finding = fmt.Sprintf("it answers small messages, but not one of %d KiB: check the MTU and the bandwidth of the link", proto.ProbeBytes>>10)

@@ -198,7 +198,11 @@ func (r *Replica) publishIdentity(v *driver.View) {
 
 // send gives a request its address and, if it has none, its timeout, and sends it.
 func (r *Replica) send(request core.Request) {
-	request.Timeout = cmp.Or(request.Timeout, r.settings.Core.ElectionTimeout)
+	timeout := r.settings.Core.ElectionTimeout
+	if _, isHeartbeat := request.Message.(*proto.Heartbeat); isHeartbeat {
+		timeout /= 2
+	}
+	request.Timeout = cmp.Or(request.Timeout, timeout)
 	if _, isAppend := request.Message.(*proto.AppendEntries); !isAppend {
 		request.Address = r.Routes.Address(request.To)
 	}

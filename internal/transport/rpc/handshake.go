@@ -130,7 +130,7 @@ func (o *Options) explainTLS(err error) error {
 	case isAlert:
 		return fmt.Errorf("the peer aborted the TLS handshake, check the certificates of both nodes: %w", err)
 	case isUntrusted && o.Keys != nil:
-		return fmt.Errorf("the first key of the peer is none of the keys of this node: %w", err)
+		return fmt.Errorf("the first key of the peer is none of the keys of this node, in which a line end or a byte order mark counts too: %w", err)
 	}
 	return err
 }

@@ -59,12 +59,12 @@ func TestClusterElectsAndWrites(t *testing.T) {
 			onEachLink(t, func(t *testing.T, l link) {
 				size := 512 << 10
 				if l.isWrapped { // the limit of other transports
-					size = min(size, l.Rate)
+					size = min(size, l.Rate/10)
 				}
 				s := newSite(t, l, true, fixture.Options{Configure: fixture.Forwarding, Machine: fixture.Counters})
 				s.Start(s.IDs...)
 				s.Eventually(s.timeFor(100<<10), "a leader", func() bool { return s.Status("a").Leader != "" && s.Status("a").AppliedIndex > 1 })
-				time.Sleep(fixture.ConvergeTime)
+				time.Sleep(2 * fixture.ConvergeTime) // the first probes find out how thin the links are
 				leader := s.Leader()
 				s.requireLeaderStays(leader)
 				follower := s.Node(s.Others(leader)[0])

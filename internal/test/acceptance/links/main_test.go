@@ -34,7 +34,7 @@ func (l link) String() string {
 
 const (
 	thinnest = 20 << 10
-	longest  = 120 * time.Millisecond // each way
+	longest  = 115 * time.Millisecond // each way; the bytes of a heartbeat take the rest of the limit
 	proxy    = 8 << 20                // a buffer
 )
 
