@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/raft/raft/internal/ops/errcode"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -251,39 +252,33 @@ func readinessOf(checks proto.Readiness) Readiness {
 type MemberStatus struct {
 	Member Member
 	Status Status // zero if Err is set
-	Err    error  // why the member did not answer; JSON has its text as "error"
+	Err    error  // why the member did not answer; JSON has its text as "error", and a "code"
 }
 
 type memberStatusJSON struct {
 	Member Member `json:"member"`
 	Status Status `json:"status,omitzero"`
-	Error  string `json:"error,omitempty"`
+	errcode.Body
 }
 
-// MarshalJSON returns an object with "member", and "status" or "error".
+// MarshalJSON returns an object with "member", and either "status" or "error" and "code".
 func (m MemberStatus) MarshalJSON() ([]byte, error) {
-	j := memberStatusJSON{Member: m.Member, Status: m.Status}
-	if m.Err != nil {
-		j.Error = m.Err.Error()
-	}
-	return json.Marshal(j)
+	return json.Marshal(memberStatusJSON{m.Member, m.Status, errcode.BodyOf(m.Err)})
 }
 
-// UnmarshalJSON reads what MarshalJSON wrote. Err keeps only its text.
+// UnmarshalJSON reads what MarshalJSON wrote. Err keeps its text, and the sentinel that its code stands for.
 func (m *MemberStatus) UnmarshalJSON(data []byte) error {
 	var j memberStatusJSON
 	if err := json.Unmarshal(data, &j); err != nil {
 		return err
 	}
-	*m = (MemberStatus{Member: j.Member, Status: j.Status})
-	if j.Error != "" {
-		m.Err = errors.New(j.Error)
-	}
+	*m = MemberStatus{Member: j.Member, Status: j.Status, Err: j.Err()}
 	return nil
 }
 
 // ClusterStatus asks all members that this node knows for their status, even without a leader. The result is sorted by
-// ID. Each member has 1 s by default (2 election timeouts) to answer.
+// ID. Each member has 1 s by default (2 election timeouts) to answer. The error of a member that runs without its
+// data matches [ErrNoData].
 func (n *Node) ClusterStatus(ctx context.Context) []MemberStatus {
 	ctx, cancel := context.WithTimeout(ctx, 2*n.config.ElectionTimeout)
 	defer cancel()
@@ -309,6 +304,9 @@ func (n *Node) statusOf(ctx context.Context, id NodeID) (s Status, err error) {
 		return s, proto.StoppedError(n.config.ID, proto.ErrRepairing)
 	}
 	answer, err := n.transport.Call(ctx, id, &ForwardRequest{Header: header, Kind: ForwardStatus})
+	if errors.Is(err, ErrOtherDisk) { // the request names no incarnation, so the peer has none that counts
+		err = proto.WithSentinel(err, ErrNoData)
+	}
 	if err != nil {
 		return s, err
 	}

@@ -164,7 +164,3 @@ func writeJSON(w http.ResponseWriter, status int, value any) {
 	w.WriteHeader(status)
 	_ = json.NewEncoder(w).Encode(value) // fails only if the client has left
 }
-
-func writeError(w http.ResponseWriter, status int, err error) {
-	writeJSON(w, status, object{"error": err.Error()})
-}

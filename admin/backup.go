@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/ops/errcode"
 	"github.com/raft/raft/internal/ops/health"
 	"github.com/raft/raft/internal/proto/finding"
 )
@@ -17,16 +18,11 @@ import (
 // catchUpTimeout is how long a backup waits for its node to catch up with the leader's commit index.
 const catchUpTimeout = 5 * time.Second
 
-var (
-	errStale    = errors.New("it may lack acknowledged writes: ask another member, or accept that with ?stale=true")
-	errDiverged = errors.New("accept that with ?diverged=true")
-)
-
 func (h *handler) serveBackup(w http.ResponseWriter, r *http.Request) {
 	clearWriteDeadline(w)
 	s, isCurrent, err := h.prepareBackup(r)
 	if err != nil {
-		writeError(w, statusOf(err), err)
+		writeError(w, r, err)
 		return
 	}
 	name := strings.ReplaceAll(string(s.ID), ":", "@") + time.Now().UTC().Format("-20060102T150405Z") + ".backup"
@@ -46,7 +42,7 @@ func (h *handler) serveBackup(w http.ResponseWriter, r *http.Request) {
 		panic(http.ErrAbortHandler)
 	default:
 		w.Header().Del("Content-Disposition")
-		writeError(w, statusOf(err), err)
+		writeError(w, r, err)
 	}
 }
 
@@ -70,9 +66,9 @@ func (h *handler) prepareBackup(r *http.Request) (s raft.Status, isCurrent bool,
 	case s.AppliedIndex == 0: // Backup would wait until the node is added
 		err = errNoState
 	case health.Findings(s).Bars(finding.Backups) && !mayDiverge:
-		err = fmt.Errorf("no backup of %s, because %v: ask another member, find the cause, or %w", s.ID, health.Findings(s).Check(finding.Backups), errDiverged)
+		err = errcode.Diverged.Errorf("no backup of %s, because %v: ask another member, or find the cause", s.ID, health.Findings(s).Check(finding.Backups))
 	case !isCurrent && !mayBeStale:
-		err = fmt.Errorf("no backup of %s, because %w", s.ID, errStale)
+		err = errcode.Stale.Errorf("no backup of %s, because it may lack acknowledged writes: ask another member", s.ID)
 	}
 	return s, isCurrent, err
 }

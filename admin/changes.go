@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/ops/errcode"
 )
 
 // maxBodyBytes has room for a member with the largest metadata.
@@ -28,7 +29,7 @@ func (c change) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	result, err := c(r)
 	if err != nil {
-		writeError(w, statusOf(err), rewordForClient(r, err))
+		writeError(w, r, err)
 		return
 	}
 	writeJSON(w, http.StatusOK, result)
@@ -90,7 +91,7 @@ func (o Options) runAction(r *http.Request) (object, error) {
 			return object{}, action.Do(r.Context(), member)
 		}
 	}
-	return nil, fmt.Errorf("%w: %q", errUnknownAction, name)
+	return nil, errcode.NoEndpoint.Errorf("unknown action: %q", name)
 }
 
 // pause waits for d, or returns the error of ctx.

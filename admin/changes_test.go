@@ -26,9 +26,8 @@ func TestFailedChangesSayWhy(t *testing.T) {
 		assert.Contains(t, expect(t, s, 400, "POST /transfer?to=b;"), "semicolon")
 		expect(t, s, 404, "POST /actions/nil")
 		expect(t, s, 400, "POST /actions/cut%20off")
-		assert.JSONEq(t, `{"error":"not b"}`, expect(t, s, 500, "POST /actions/cut%20off?member=b"))
+		assert.JSONEq(t, `{"error":"not b","code":"internal"}`, expect(t, s, 500, "POST /actions/cut%20off?member=b"))
 	})
-	assert.Equal(t, 504, statusOf(&raft.OutcomeUnknownError{Cause: raft.ErrCannotFollow}))
 }
 
 func TestChangeOutlastsTheWriteTimeout(t *testing.T) {

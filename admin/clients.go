@@ -3,16 +3,17 @@ package admin
 import (
 	"crypto/sha256"
 	"crypto/subtle"
-	"errors"
 	"fmt"
 	"net"
 	"net/http"
 	"net/netip"
 	"slices"
 	"strings"
+
+	"github.com/raft/raft/internal/ops/errcode"
 )
 
-var errNoToken = errors.New("the token is missing or wrong: send admin.Options.Token as a bearer token or as the password")
+var errNoToken = errcode.Unauthorized.Errorf("the token is missing or wrong: send admin.Options.Token as a bearer token or as the password")
 
 // hasToken compares digests, so that its duration does not even show the length of the token.
 func hasToken(r *http.Request, token string) bool {
@@ -45,6 +46,6 @@ func (o Options) checkLocal(r *http.Request) error {
 	default:
 		return nil
 	}
-	return fmt.Errorf("changes and backups are only for clients on loopback, and this request comes %s: "+
+	return errcode.Forbidden.Errorf("changes and backups are only for clients on loopback, and this request comes %s: "+
 		"the application must set admin.Options.Token, or Authenticated if it authenticates clients itself", origin)
 }

@@ -1,75 +1,52 @@
 package admin
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
-	"strings"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/ops/errcode"
 )
 
 var (
-	errNoState       = errors.New("this node has applied nothing yet: ask another one")
-	errBadRequest    = errors.New("bad request")
-	errUnknownAction = errors.New("unknown action")
+	errNoState    = errcode.NoState.Errorf("this node has applied nothing yet: ask another one")
+	errBadRequest = errcode.BadRequest.Errorf("bad request")
 )
 
-// statusError is an error with its HTTP status.
-type statusError struct {
-	error
-	status int
+// errorBody is the answer to a request that has failed.
+type errorBody struct {
+	errcode.Body
+	Advice string `json:"advice,omitempty"` // in terms of HTTP, so a tool puts its own in its place
+
+	// The entry of a restore whose outcome is unknown.
+	Index raft.Index `json:"index,omitempty"`
+	Term  raft.Term  `json:"term,omitempty"`
 }
 
-// rewordForClient replaces advice for Go programs by advice that a client can follow.
-func rewordForClient(r *http.Request, err error) error {
-	var notLeader *raft.NotLeaderError
-	switch {
-	case errors.As(err, &notLeader) && notLeader.Leader != "":
-		return fmt.Errorf("%w: the leader is %s: ask its admin handler, or set Config.ForwardAll", raft.ErrNotLeader, notLeader.Leader)
-	case r.Method == http.MethodDelete:
-		return errors.New(strings.ReplaceAll(err.Error(), "set Force", "use ?force=true"))
-	default:
-		return errors.New(strings.NewReplacer("; set Force to do it anyway", "", ", or set Force", "").Replace(err.Error()))
-	}
-}
-
-// statuses is in order of precedence: an unknown outcome may have any other error as its cause.
-var statuses = []struct {
-	status int
-	errors []error
-}{
-	{http.StatusGatewayTimeout, []error{raft.ErrOutcomeUnknown}},
-	{http.StatusMisdirectedRequest, []error{raft.ErrNotLeader}},
-	{http.StatusBadRequest, []error{errBadRequest, raft.ErrInvalidChange}},
-	{http.StatusNotFound, []error{errUnknownAction, raft.ErrUnknownMember}},
-	{http.StatusConflict, []error{errDiverged, raft.ErrDataDirInUse, raft.ErrChangeInProgress, raft.ErrMemberExists, raft.ErrCannotFollow, raft.ErrTransferFailed}},
-	{http.StatusConflict, []error{raft.ErrWitness}}, // it matches ErrNotAccepted, but a retry cannot help
-	{http.StatusServiceUnavailable, []error{errNoState, errStale, raft.ErrNotAccepted}},
-	{http.StatusGatewayTimeout, []error{context.DeadlineExceeded, context.Canceled}},
-}
-
-func statusOf(err error) int {
-	if own, ok := errors.AsType[statusError](err); ok {
-		return own.status
-	}
-	var notLeader *raft.NotLeaderError
-	if errors.As(err, &notLeader) && notLeader.Leader == "" && !errors.Is(err, raft.ErrOutcomeUnknown) {
-		return http.StatusServiceUnavailable // there may be no better node to ask
-	}
+func writeError(w http.ResponseWriter, r *http.Request, err error) {
 	if errors.As(err, new(*http.MaxBytesError)) {
-		return http.StatusRequestEntityTooLarge
+		err = errcode.TooLarge.With(err)
 	}
-	if errors.As(err, new(*raft.ConfigurationMismatchError)) {
-		return http.StatusConflict
+	body := errorBody{Body: errcode.BodyOf(err)}
+	if notLeader, ok := errors.AsType[*raft.NotLeaderError](err); ok && body.Code == errcode.NotLeader {
+		body.Words = fmt.Sprintf("%v: the leader is %s", raft.ErrNotLeader, notLeader.Leader) // its Raft address is of no use here
 	}
-	for _, s := range statuses {
-		for _, target := range s.errors {
-			if errors.Is(err, target) {
-				return s.status
-			}
-		}
+	body.Advice = adviceFor(body.Code, r)
+	writeJSON(w, body.Code.Status(), body)
+}
+
+func adviceFor(code errcode.Code, r *http.Request) string {
+	switch {
+	case code == errcode.NotLeader && r.URL.Path == restorePath: // it is never forwarded
+		return "ask the leader's admin handler"
+	case code == errcode.NotLeader:
+		return "ask the leader's admin handler, or set Config.ForwardAll"
+	case code == errcode.NeedsForce && r.Method == http.MethodDelete: // only a removal can be forced
+		return "to do it anyway, use ?force=true"
+	case code == errcode.Stale, code == errcode.Diverged, code == errcode.Foreign:
+		return fmt.Sprintf("accept that with ?%s=true", code)
+	default:
+		return ""
 	}
-	return http.StatusInternalServerError
 }

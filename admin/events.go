@@ -71,7 +71,7 @@ func (h *eventHistory) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	follow, err := boolParameter(r.URL.Query(), "follow", true)
 	if err != nil {
-		writeError(w, statusOf(err), err)
+		writeError(w, r, err)
 		return
 	}
 	follow = follow && r.Method != http.MethodHead

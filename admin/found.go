@@ -4,15 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/ops/errcode"
 )
 
 const foundForm = `a body such as {"ids":["db1","db2"]}, with a majority of Peers that includes this node`
-
-// foundConflicts are the errors of Found that come from the state of the nodes, and not from the request.
-var foundConflicts = []error{raft.ErrConfig, raft.ErrWrongCluster, raft.ErrOtherDisk, raft.ErrRemoved}
 
 // found begins a cluster with some of the node's Peers. It needs no leader.
 func (h *handler) found(r *http.Request) (object, error) {
@@ -33,8 +30,8 @@ func (h *handler) found(r *http.Request) (object, error) {
 	if errors.Is(err, raft.ErrCannotFollow) {
 		err = fmt.Errorf("%w; start all listed members, and repeat this with the same list", err)
 	}
-	if !errors.Is(err, raft.ErrOutcomeUnknown) && slices.ContainsFunc(foundConflicts, func(conflict error) bool { return errors.Is(err, conflict) }) {
-		err = statusError{err, http.StatusConflict}
+	if conflict := errcode.Among(err, errcode.InvalidConfig, errcode.WrongCluster, errcode.OtherDisk, errcode.Removed); conflict != "" {
+		err = conflict.With(err)
 	}
 	return object{"ids": body.IDs}, err
 }

@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/raft/raft/internal/ops/errcode"
 )
 
 // guard refuses what the options do not allow, and keeps other sites from framing or embedding the rest.
@@ -22,15 +24,15 @@ func (o Options) guard(next http.Handler) http.Handler {
 		w.Header().Set("Cross-Origin-Resource-Policy", "same-origin")
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		w.Header().Set("X-Frame-Options", "DENY")
-		switch err := o.check(r); {
-		case err == nil:
+		err := o.check(r)
+		if err == nil {
 			next.ServeHTTP(w, r)
-		case errors.Is(err, errNoToken):
-			w.Header().Set("WWW-Authenticate", `Basic realm="raft", charset="UTF-8"`) // a browser then asks for the password
-			writeError(w, http.StatusUnauthorized, err)
-		default:
-			writeError(w, http.StatusForbidden, err)
+			return
 		}
+		if errors.Is(err, errNoToken) {
+			w.Header().Set("WWW-Authenticate", `Basic realm="raft", charset="UTF-8"`) // a browser then asks for the password
+		}
+		writeError(w, r, err)
 	})
 }
 
@@ -44,14 +46,14 @@ func (o Options) check(r *http.Request) error {
 	mayBeRebound := isChange && r.Header.Get("Origin") != "" && o.Token == ""
 	switch host := hostOf(r); {
 	case (mayBeRebound || len(o.Hosts) > 0) && !isFixedHost(host) && !o.lists(host):
-		return fmt.Errorf("the name %q is not in admin.Options.Hosts: add it, use an IP address, or have the reverse proxy pass the Host header on", host)
+		return errcode.Forbidden.Errorf("the name %q is not in admin.Options.Hosts: add it, use an IP address, or have the reverse proxy pass the Host header on", host)
 	case http.NewCrossOriginProtection().Check(r) != nil:
-		return fmt.Errorf("cross-origin request from %q to %q: a reverse proxy must pass the Host header on with its port "+
+		return errcode.Forbidden.Errorf("cross-origin request from %q to %q: a reverse proxy must pass the Host header on with its port "+
 			"(nginx: proxy_set_header Host $http_host)", r.Header.Get("Origin"), r.Host)
 	case o.Token != "" && !isProbe && !hasToken(r, o.Token):
 		return errNoToken
 	case isChange && !o.AllowChanges && !restorePaths.MatchString(own): // serveRestore checks its own option
-		return errors.New("this handler is read-only: the application must set admin.Options.AllowChanges")
+		return errcode.ReadOnly.Errorf("this handler is read-only: the application must set admin.Options.AllowChanges")
 	case isChange && o.Token == "" && !o.Authenticated:
 		return o.checkLocal(r)
 	default:

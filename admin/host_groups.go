@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/ops/errcode"
 )
 
 // groupIn returns the group in the path of a request. A group has one path, for middleware that guards it.
@@ -17,13 +18,13 @@ func groupIn(r *http.Request) (raft.GroupID, error) {
 	name := r.PathValue("group")
 	number, _ := strconv.ParseUint(name, 10, 64)
 	if !strings.HasPrefix(r.URL.EscapedPath()+"/", fmt.Sprint("/groups/", number, "/")) {
-		return 0, statusError{fmt.Errorf("%q is not a group: want a decimal number without leading zeros", name), http.StatusNotFound}
+		return 0, errcode.NoEndpoint.Errorf("%q is not a group: want a decimal number without leading zeros", name)
 	}
 	return raft.GroupID(number), nil
 }
 
 func noReplicaError(group raft.GroupID) error {
-	return statusError{fmt.Errorf("this host runs no replica of group %d", group), http.StatusNotFound}
+	return errcode.NoReplica.Errorf("this host runs no replica of group %d", group)
 }
 
 // serveGroup passes a request to the handler of one replica. That is made for the request, so idle groups cost nothing.
@@ -34,9 +35,9 @@ func (h *hostHandler) serveGroup(w http.ResponseWriter, r *http.Request) {
 	node, ok := h.host.Node(group)
 	switch {
 	case err != nil:
-		writeError(w, statusOf(err), err)
+		writeError(w, r, err)
 	case !ok:
-		writeError(w, http.StatusNotFound, noReplicaError(group))
+		writeError(w, r, noReplicaError(group))
 	case r.URL.Path == prefix:
 		redirect(w, r, "./"+name+"/")
 	default:

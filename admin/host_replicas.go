@@ -6,11 +6,10 @@ import (
 	"slices"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/ops/errcode"
 )
 
-var errDeleteNotAllowed = statusError{
-	errors.New("this handler deletes only replicas that their groups have removed: the application must set admin.Options.AllowDelete"), http.StatusForbidden,
-}
+var errDeleteNotAllowed = errcode.Forbidden.Errorf("this handler deletes only replicas that their groups have removed: the application must set admin.Options.AllowDelete")
 
 // onReplica returns the endpoint that does something to the replica of the group in its path.
 func onReplica(do func(*http.Request, raft.GroupID) error) change {
@@ -66,7 +65,7 @@ func (h *hostHandler) deleteReplica(r *http.Request, group raft.GroupID) error {
 		return nil
 	case ok && errors.Is(node.Err(), raft.ErrRemoved), (!ok || node.Err() != nil) && h.isRemoved(group):
 	case mustBeRemoved:
-		return statusError{errors.New("the replica does not know of a removal"), http.StatusConflict}
+		return errcode.NotRemoved.Errorf("the replica does not know of a removal")
 	case !h.options.AllowDelete:
 		return errDeleteNotAllowed
 	}

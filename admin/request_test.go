@@ -22,7 +22,7 @@ func TestAmbiguousRequestsAreRefused(t *testing.T) {
 		expect(t, s, 200, "POST /members \ufeff{\"id\":\"a\"}\r\n")
 		assert.Contains(t, expect(t, s, 200, "GET /readyz?noleader=0"), "leader")
 		assert.Contains(t, expect(t, s, 404, "GET /nothing"), `{"error":`)
-		assert.Contains(t, expect(t, s, 405, "GET /backup"), `takes POST, not GET"}`)
+		assert.Contains(t, expect(t, s, 405, "GET /backup"), `takes POST, not GET","code":"wrong_method"}`)
 		assert.Contains(t, expect(t, s, 403, "POST http://localhost/snapshot", "Origin: http://localhost:81"), "reverse proxy")
 	})
 }

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/ops/errcode"
 	"github.com/raft/raft/internal/recovery"
 	"github.com/raft/raft/internal/store/backup"
 )
@@ -17,7 +19,7 @@ const restorePath = "/restore"
 // readTimeout is how long a client may block one read of an upload.
 const readTimeout = time.Minute
 
-var errRestoreNotAllowed = errors.New("this handler restores no backups: the application must set admin.Options.AllowRestore")
+var errRestoreNotAllowed = errcode.Forbidden.Errorf("this handler restores no backups: the application must set admin.Options.AllowRestore")
 
 // serveRestore leaves the body unread until the node is ready for it. So a client that has sent
 // "Expect: 100-continue" uploads nothing to a node that refuses.
@@ -26,7 +28,7 @@ func (h *handler) serveRestore(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Connection", "close") // otherwise the server waits for more of the body before it sends a refusal
 	}
 	if !h.options.AllowRestore {
-		writeError(w, http.StatusForbidden, errRestoreNotAllowed)
+		writeError(w, r, errRestoreNotAllowed)
 		return
 	}
 	query, err := parseQuery(r, "POST /restore[?foreign=true], with a backup as the body")
@@ -35,7 +37,7 @@ func (h *handler) serveRestore(w http.ResponseWriter, r *http.Request) {
 		mayBeForeign, err = boolParameter(query, "foreign", false)
 	}
 	if err != nil {
-		writeError(w, statusOf(err), err)
+		writeError(w, r, err)
 		return
 	}
 	clearWriteDeadline(w)
@@ -49,17 +51,14 @@ func (h *handler) serveRestore(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, body)
 	}
 	var unknown *raft.OutcomeUnknownError
-	var notLeader *raft.NotLeaderError
 	switch {
 	case err == nil:
 		writeJSON(w, http.StatusOK, object{"index": index})
 	case errors.As(err, &unknown):
 		text := fmt.Sprintf("outcome unknown: the backup may become entry %d of term %d: %v", unknown.Index, unknown.Term, unknown.Cause)
-		writeJSON(w, http.StatusGatewayTimeout, object{"error": text, "index": unknown.Index, "term": unknown.Term})
-	case errors.As(err, &notLeader) && notLeader.Leader != "": // Config.ForwardAll does not help
-		writeError(w, statusOf(err), fmt.Errorf("%w: the leader is %s: ask its admin handler", raft.ErrNotLeader, notLeader.Leader))
+		writeJSON(w, errcode.OutcomeUnknown.Status(), errorBody{Body: errcode.Body{Words: text, Code: errcode.OutcomeUnknown}, Index: unknown.Index, Term: unknown.Term})
 	default:
-		writeError(w, statusOfRefusedRestore(err, body), err)
+		writeError(w, r, codeOfRefusedRestore(err, body).With(err))
 	}
 }
 
@@ -68,7 +67,7 @@ func (h *handler) checkOrigin(info recovery.BackupInfo) error {
 	var cluster string
 	_ = h.node.Tune(func(config *raft.Config) { cluster = config.Cluster }) // it changes nothing
 	if err := recovery.Mismatch(info, h.group, cluster); err != nil {
-		return fmt.Errorf("%w: accept that with ?foreign=true", err)
+		return errcode.Foreign.With(err)
 	}
 	return nil
 }
@@ -92,20 +91,13 @@ func (b *ownBackup) Read(p []byte) (int, error) {
 	return b.source.Read(p)
 }
 
-// statusOfRefusedRestore returns 503 only if another node may do better, although each refusal matches ErrNotAccepted.
-func statusOfRefusedRestore(err error, body *upload) int {
-	switch {
-	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrStopped), errors.As(err, new(*http.MaxBytesError)):
-		return statusOf(err)
-	case body.err != nil && body.err != io.EOF:
-		return http.StatusBadRequest
-	case errors.Is(err, raft.ErrCorrupt):
-		return http.StatusUnprocessableEntity
-	case errors.Is(err, raft.ErrUnsupported):
-		return http.StatusNotImplemented
-	default:
-		return http.StatusConflict
+// codeOfRefusedRestore returns a code with the status 503 only if another node may do better.
+func codeOfRefusedRestore(err error, body *upload) errcode.Code {
+	if body.err != nil && body.err != io.EOF {
+		err = errcode.BadRequest.With(err)
 	}
+	return cmp.Or(errcode.Among(err, errcode.NoLeader, errcode.NotLeader, errcode.Stopped, errcode.BadRequest,
+		errcode.Corrupt, errcode.Unsupported, errcode.Foreign, errcode.ChangeInProgress, errcode.Witness), errcode.RestoreRefused)
 }
 
 // upload is a long request body. Each read has its own deadline, so that the server's ReadTimeout does not

@@ -125,7 +125,7 @@ func TestRefusedRestoreChangesNothing(t *testing.T) {
 		assert.Contains(t, expect(t, a, 409, "POST /restore "+backupOf(t, "refused")), "no such schema")
 		expect(t, a, 400, "POST /restore?force=true "+whole)
 		expect(t, http.MaxBytesHandler(a, 20), 413, "POST /restore "+whole)
-		assert.Contains(t, expect(t, all["b"], 421, "POST /restore "+whole), `the leader is a: ask its admin handler"`)
+		assert.Contains(t, expect(t, all["b"], 421, "POST /restore "+whole), `the leader is a","code":"not_leader","advice":"ask the leader's admin handler"`)
 
 		broken, w := io.MultiReader(strings.NewReader(whole), iotest.ErrReader(io.ErrClosedPipe)), httptest.NewRecorder()
 		a.ServeHTTP(w, localRequest("POST", "/restore", broken))
@@ -182,6 +182,6 @@ func TestRestoreWithUnknownOutcomeNamesItsEntry(t *testing.T) {
 		require.Greater(t, a.node.Status().CommitIndex, before)
 		require.NoError(t, all["b"].node.Stop(t.Context()))
 		require.NoError(t, all["c"].node.Stop(t.Context()))
-		assert.Regexp(t, `^{"error":"outcome unknown: the backup may become entry 549756863464 .*","index":549756863464,"term":\d+}`, <-answer)
+		assert.Regexp(t, `^{"error":"outcome unknown: the backup may become entry 549756863464 .*","code":"outcome_unknown","index":549756863464,"term":\d+}`, <-answer)
 	})
 }

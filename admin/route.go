@@ -1,11 +1,12 @@
 package admin
 
 import (
-	"fmt"
 	"net/http"
 	"net/url"
 	"path"
 	"strings"
+
+	"github.com/raft/raft/internal/ops/errcode"
 )
 
 // route passes requests to mux, and answers those that match nothing with JSON. It serves an endpoint
@@ -84,14 +85,14 @@ func serveMatch(mux *http.ServeMux, w http.ResponseWriter, r *http.Request) {
 	}
 	refuse.ServeHTTP(headersOnly{w}, r)
 	if allowed := w.Header().Get("Allow"); allowed != "" {
-		writeError(w, http.StatusMethodNotAllowed, fmt.Errorf("%q takes %s, not %s", r.URL.Path, allowed, r.Method))
+		writeError(w, r, errcode.WrongMethod.Errorf("%q takes %s, not %s", r.URL.Path, allowed, r.Method))
 	} else {
 		writeNotFound(w, r)
 	}
 }
 
 func writeNotFound(w http.ResponseWriter, r *http.Request) {
-	writeError(w, http.StatusNotFound, fmt.Errorf("the admin handler has no endpoint %q", r.URL.Path))
+	writeError(w, r, errcode.NoEndpoint.Errorf("the admin handler has no endpoint %q", r.URL.Path))
 }
 
 // headersOnly drops the status and the body of a response.

@@ -156,7 +156,7 @@ func TestReplacingAllStatesWaitsForAChangeOfTheMembers(t *testing.T) {
 		s.serve(asAdmin(func(w http.ResponseWriter, request *http.Request) {
 			if request.Method == http.MethodPost && refusals > 0 {
 				refusals--
-				http.Error(w, fmt.Sprintf(`{"error":%q}`, raft.ErrChangeInProgress), http.StatusConflict)
+				http.Error(w, fmt.Sprintf(`{"error":%q,"code":"change_in_progress"}`, raft.ErrChangeInProgress), http.StatusConflict)
 				return
 			}
 			handler.ServeHTTP(w, request)

@@ -18,6 +18,8 @@ import (
 	"syscall"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/ops/errcode"
+	proto "github.com/raft/raft/internal/proto"
 )
 
 // Exit codes. Scripts rely on the numbers.
@@ -37,6 +39,11 @@ type exitError struct {
 }
 
 func (e exitError) Unwrap() error { return e.error }
+
+// Is gives an outcome that is unknown because no answer came the sentinel of one that a node reports.
+func (e exitError) Is(target error) bool {
+	return e.code == exitUnknown && target == raft.ErrOutcomeUnknown
+}
 
 func failf(code int, format string, args ...any) error {
 	return exitError{fmt.Errorf(format, args...), code}
@@ -83,12 +90,12 @@ func (t *tool) main(ctx context.Context, args []string) int {
 	t.stderr = &lockedWriter{w: t.stderr}
 	err := t.run(ctx, args)
 	if err != nil {
-		fmt.Fprintln(t.stderr, "raftctl:", printable(strings.TrimPrefix(err.Error(), "raft: ")))
+		fmt.Fprintln(t.stderr, "raftctl:", printable(proto.ErrorText(err)))
 	}
 	switch {
 	case exitCode(err) == exitUsage:
 		fmt.Fprintln(t.stderr, `See "raftctl help" and "raftctl help COMMAND".`)
-	case errors.Is(err, raft.ErrDataDirInUse):
+	case errors.Is(err, raft.ErrDataDirInUse) && !errors.Is(err, errcode.InUse): // not by the replica of a running host
 		fmt.Fprintln(t.stderr, "Stop the node first.")
 	case errors.As(err, new(*raft.CorruptError)):
 		fmt.Fprintln(t.stderr, `"raftctl help verify" says what to do.`)

@@ -157,21 +157,10 @@ func (t *tool) restoreOn(ctx context.Context, n node, body *upload) (raft.Index,
 	return answer.Index, nil
 }
 
-// damagedError is a node's report of a damaged backup.
-type damagedError struct{ error }
-
-func (damagedError) Is(target error) bool { return target == raft.ErrCorrupt }
-
 func restoreRefusal(response *http.Response) error {
 	err := post(restorePath, nil).refusal(response)
-	switch status := response.StatusCode; {
-	case !isFromAdmin(response):
-		return err
-	case status == http.StatusUnprocessableEntity:
-		return damagedError{err}
-	case status == http.StatusInternalServerError: // from middleware that has recovered from a panic
+	if response.StatusCode == http.StatusInternalServerError { // from middleware that has recovered from a panic
 		return exitError{err, exitUnknown}
-	default:
-		return err
 	}
+	return err
 }

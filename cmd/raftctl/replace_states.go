@@ -2,9 +2,9 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/raft/raft"
@@ -66,7 +66,7 @@ func (t *tool) replaceStates(ctx context.Context) error {
 
 // mayPass reports whether a restore has changed nothing, only because the leader or the members were changing.
 func mayPass(err error) bool {
-	return isUnavailable(err) || exitCode(err) == exitFailed && strings.Contains(err.Error(), strings.TrimPrefix(raft.ErrChangeInProgress.Error(), "raft: "))
+	return isUnavailable(err) || errors.Is(err, raft.ErrChangeInProgress)
 }
 
 // hasWitness reports whether the leader of a group has a witness among its members. A removed replica may not know better.

@@ -63,6 +63,20 @@ var (
 	ErrRemoved          = errors.New("raft: removed from the cluster")
 )
 
+// ErrWitnessRule is matched, beside ErrInvalidChange, by the refusal of a change because a member is a witness. Unlike
+// ErrWitness it does not match ErrNotAccepted, which procedures take for a change that is still undecided.
+var ErrWitnessRule = errors.New("raft: a member is a witness")
+
+// NeedsForceError is the refusal of a change that MemberChange.Force overrides.
+type NeedsForceError struct {
+	Reason error // without advice, because each tool has its own word for Force
+}
+
+func (e *NeedsForceError) Error() string { return e.Reason.Error() + "; to do it anyway, set Force" }
+
+// Unwrap returns the reason.
+func (e *NeedsForceError) Unwrap() error { return e.Reason }
+
 // ConfigurationMismatchError says that the members have changed since the expected configuration. Package raft
 // documents its fields.
 type ConfigurationMismatchError struct {

@@ -39,6 +39,7 @@ func NewForwardResponse(result Result, err error) *ForwardResponse {
 	var unknown *OutcomeUnknownError
 	var notLeader *NotLeaderError
 	var mismatch *ConfigurationMismatchError
+	var force *NeedsForceError
 	text := err.Error()
 	switch {
 	case errors.As(err, &mismatch):
@@ -49,7 +50,10 @@ func NewForwardResponse(result Result, err error) *ForwardResponse {
 		r.Index, r.Term, text = unknown.Index, unknown.Term, unknown.Cause.Error()
 	case errors.As(err, &notLeader):
 		r.Leader, r.Address = notLeader.Leader, notLeader.Address
+	case errors.As(err, &force):
+		r.NeedsForce, text = true, force.Reason.Error()
 	}
+	r.ForWitness = r.Code == CodeInvalidChange && errors.Is(err, ErrWitnessRule)
 	r.DiskFull = r.Code == CodeNotAccepted && errors.Is(err, ErrDiskFull)
 	r.Message = wire.Clip(text, maxForwardedText)
 	return r
@@ -88,8 +92,13 @@ func ForwardedOutcome(r *ForwardResponse, from NodeID) (Result, error) {
 		return Result{}, &ConfigurationMismatchError{Have: r.Index}
 	}
 	var err error = &RemoteError{Peer: from, Code: r.Code, Message: strings.Clone(wire.Clip(r.Message, maxRefusalBytes))}
-	if r.DiskFull && r.Code == CodeNotAccepted {
+	switch {
+	case r.DiskFull && r.Code == CodeNotAccepted:
 		err = WithSentinel(err, ErrDiskFull)
+	case r.NeedsForce && r.Code == CodeInvalidChange:
+		err = &NeedsForceError{Reason: err}
+	case r.ForWitness && r.Code == CodeInvalidChange:
+		err = WithSentinel(err, ErrWitnessRule)
 	}
 	return Result{}, err
 }

@@ -642,6 +642,9 @@ type ForwardResponse struct {
 	Wrapped []string // with CodeApply: the texts of those in Config.ApplyErrors that the error wraps
 
 	DiskFull bool // with CodeNotAccepted: the error matches ErrDiskFull
+
+	NeedsForce bool // with CodeInvalidChange: MemberChange.Force overrides the refusal
+	ForWitness bool // with CodeInvalidChange: the reason is that a member is a witness
 }
 
 func (m *ForwardResponse) fields(c *codec) {
@@ -655,6 +658,8 @@ func (m *ForwardResponse) fields(c *codec) {
 	c.optionalFields()
 	c.texts(&m.Wrapped, maxApplyErrors, maxApplyErrorText)
 	c.flag(&m.DiskFull)
+	c.flag(&m.NeedsForce)
+	c.flag(&m.ForWitness)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].

@@ -241,7 +241,7 @@ var afterHeader = []string{"VoteRequest.Early", "VoteRequest.Members", "Heartbea
 	"Heartbeat.NoLease", "Heartbeat.LeaderCommit", "Heartbeat.OtherCluster", "Heartbeat.DiffersAt", "TimeoutNow.Named", "ForwardRequest.SenderTerm"}
 
 // optional are the fields at the end that a message may lack.
-var optional = []string{"Interval", "Timeout", "CommonKind", "CommonVersion", "Wrapped", "DiskFull", "Room", "Version", "Stamp",
+var optional = []string{"Interval", "Timeout", "CommonKind", "CommonVersion", "Wrapped", "DiskFull", "NeedsForce", "ForWitness", "Room", "Version", "Stamp",
 	"Dismissal", "Reach", "SaveWait", "ApplyWait", "CannotCall", "TakesStreams", "LacksState", "RestoreRoom", "HasFailed", "OthersHaveSpace",
 	"KnowsWitnesses", "Witness", "WitnessLast", "WitnessRoom", "WitnessWindow", "LeaderLast"}
 

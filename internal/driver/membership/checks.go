@@ -2,6 +2,7 @@ package membership
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -21,7 +22,9 @@ func (m *Members) checkedChange(f Facts, e ChangeRequested, incarnations map[pro
 	next, err := f.PlannedChange(e.Expected, e.Changes, e.Intents, m.deadMembers(f.Turn)...)
 	if err == nil {
 		next = withIncarnations(next, incarnations)
-		err = f.CheckWitnesses(next)
+		if err = f.CheckWitnesses(next); err != nil {
+			err = proto.WithSentinel(err, proto.ErrWitnessRule)
+		}
 	}
 	if err == nil && e.Expected == 0 && e.Intents == nil {
 		err = core.CheckAmbiguousUpdates(f.Configuration(), e.Changes)
@@ -30,12 +33,20 @@ func (m *Members) checkedChange(f Facts, e ChangeRequested, incarnations map[pro
 		err = core.ErrTooEarly
 	}
 	if err == nil && !slices.ContainsFunc(e.Changes, func(change proto.MemberChange) bool { return change.Force }) {
-		err = cmp.Or(f.CheckWorking(f.Now, next), f.CheckSnapshotsAvailable(f.Now, next), checkReplacement(f, next, e.command))
+		err = cmp.Or(unlessForced(f.CheckWorking(f.Now, next)), f.CheckSnapshotsAvailable(f.Now, next), unlessForced(checkReplacement(f, next, e.command)))
 	}
 	if err == nil && (incarnations != nil || len(e.newcomers()) == 0) { // otherwise it is not known yet which of them is a witness
 		err = m.checkDataQuorum(f, next)
 	}
 	return next, err
+}
+
+// unlessForced marks a refusal as one that the caller may want to override. A delay stays as it is.
+func unlessForced(err error) error {
+	if errors.Is(err, proto.ErrInvalidChange) {
+		return &proto.NeedsForceError{Reason: err}
+	}
+	return err
 }
 
 func withIncarnations(next proto.Configuration, incarnations map[proto.NodeID]incarnation) proto.Configuration {
@@ -128,14 +139,14 @@ func checkReplacement(f Facts, next proto.Configuration, command proto.Index) er
 	case !losesWorkingVoter(f, f.Configuration().Incoming, next.Incoming):
 		return nil
 	case !slices.ContainsFunc(next.DataVoters(), func(id proto.NodeID) bool { return !differs(f.Turn, id) }):
-		return fmt.Errorf("%w: it gives up a working voter, and leaves only %v, whose state may differ; replace that first, or set Force",
+		return fmt.Errorf("%w: it gives up a working voter, and leaves only %v, whose state may differ; replace that first",
 			proto.ErrInvalidChange, next.DataVoters())
 	case i < 0 && !awaitsBacklog(f, next, command):
 		return nil
 	case i < 0, f.Now < f.Followers[i].Contact()+f.StallTime():
 		return core.ErrTooEarly
 	default:
-		return fmt.Errorf("%w: it gives up a working voter, and %s has no state and does not answer; remove that one first, or set Force",
+		return fmt.Errorf("%w: it gives up a working voter, and %s has no state and does not answer; remove that one first",
 			proto.ErrInvalidChange, f.Followers[i].ID())
 	}
 }

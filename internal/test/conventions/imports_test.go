@@ -12,13 +12,14 @@ import (
 // mayImport says which packages of this module each package may import, by the last element of their paths.
 // docs/internals/design.md has the picture. Tests may import anything.
 var mayImport = map[string]string{
-	"raft":      "host replica procedure recovery store proto faultnet guard logging meter rpc session vfs wal transport memnet engine overview hooks finding",
+	"raft":      "host replica procedure recovery store proto faultnet guard logging meter rpc session vfs wal transport memnet engine overview hooks finding errcode",
 	"engine":    "logging workpool guard host overview procedure proto recovery replica store scrub vfs wal transport rpc",
 	"transport": "guard proto rpc sockets wire",
 	"memnet":    "proto transport faultnet",
 	"overview":  "host proto reach replica store scrub finding",
 	"host":      "reach route replica pulse store proto budget meter vfs wal wire finding",
 	"hooks":     "proto",
+	"errcode":   "proto",
 	"reach":     "proto",
 	"route":     "proto",
 	"pulse":     "proto",
@@ -49,8 +50,8 @@ var mayImport = map[string]string{
 	"wire":       "crc32c",
 
 	// These are built on the public package.
-	"admin":     "raft backup health hooks pagestyle recovery finding",
-	"raftctl":   "raft backup health placement proto recovery textfile finding",
+	"admin":     "raft backup health hooks pagestyle recovery finding errcode",
+	"raftctl":   "raft backup health placement proto recovery textfile finding errcode",
 	"placement": "raft finding health",
 	"health":    "raft proto quorum finding hooks",
 	"rafttest":  "raft stepped hooks proto sim vfs testenv",
