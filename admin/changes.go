@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/raft/raft"
@@ -24,9 +23,6 @@ type change func(*http.Request) (object, error)
 
 func (c change) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	clearWriteDeadline(w)
-	if r.Body != nil {
-		r.Body = http.MaxBytesReader(w, r.Body, maxBodyBytes)
-	}
 	result, err := c(r)
 	if err != nil {
 		writeError(w, r, err)
@@ -39,23 +35,23 @@ func (c change) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // take over. An empty "to", which raftctl sends, counts as absent.
 func (h *handler) transfer(r *http.Request) (object, error) {
 	const form = "POST /transfer[?to=ID]"
-	query, body, err := parseArguments(r, form, "to")
+	query, err := parseQueryOnly(r, form, "to")
 	if err != nil {
 		return nil, err
 	}
 	to := raft.NodeID(query.Get("to"))
 	for _, m := range h.node.Status().Members {
-		if to == "" && (mentions(query, m.ID) || mentions(body, m.ID)) {
+		if to == "" && mentions(query, m.ID) {
 			return nil, fmt.Errorf("%w: the request names %s, but not as the successor: want %s", errBadRequest, m.ID, form)
 		}
 	}
 	return object{}, h.node.TransferLeadership(r.Context(), to)
 }
 
-// mentions reports whether id is the name or the value of a field. The name may be a string in JSON.
+// mentions reports whether id is the name or the value of a parameter.
 func mentions(fields url.Values, id raft.NodeID) bool {
 	for name, values := range fields {
-		if strings.Trim(name, `"`) == string(id) || slices.Contains(values, string(id)) {
+		if name == string(id) || slices.Contains(values, string(id)) {
 			return true
 		}
 	}

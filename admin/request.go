@@ -1,8 +1,9 @@
 package admin
 
 import (
-	"bytes"
+	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -10,6 +11,8 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+
+	"github.com/raft/raft/internal/ops/textfile"
 )
 
 // reservedParameters are those that a client expects to have an effect. Other parameters may be for middleware.
@@ -32,53 +35,16 @@ func parseQuery(r *http.Request, form string, takes ...string) (url.Values, erro
 	return query, nil
 }
 
-// parseQueryOnly is parseQuery for a change that takes no arguments from the body.
+// parseQueryOnly is parseQuery for a change that takes no arguments from the body. It refuses a body that may have some.
 func parseQueryOnly(r *http.Request, form string, takes ...string) (url.Values, error) {
-	query, _, err := parseArguments(r, form, takes...)
-	return query, err
-}
-
-// parseArguments returns the query and the fields of the body. The change ignores the body, so a reserved
-// field there must repeat the query.
-func parseArguments(r *http.Request, form string, takes ...string) (query, body url.Values, err error) {
-	if query, err = parseQuery(r, form, takes...); err != nil {
-		return nil, nil, err
+	form += ", without a body"
+	if len(r.PostForm) > 0 { // middleware has read it
+		return nil, fmt.Errorf("%w: want %s", errBadRequest, form)
 	}
-	if body, err = parseBody(r); err != nil {
-		return nil, nil, fmt.Errorf("%w: want %s, without a body: %w", errBadRequest, form, err)
-	}
-	for _, name := range slices.Sorted(maps.Keys(body)) {
-		if isReserved(name) && !slices.Equal(body[name], query[name]) {
-			return nil, nil, fmt.Errorf("%w: the body has the field %q: want %s, without a body", errBadRequest, name, form)
-		}
-	}
-	return query, body, nil
-}
-
-// parseBody reads the body as a JSON object or as a form. Clients often state the wrong content type.
-func parseBody(r *http.Request) (url.Values, error) {
-	if r.Body == nil {
-		return nil, nil
-	}
-	data, err := io.ReadAll(io.LimitReader(r.Body, maxBodyBytes))
-	if err != nil {
+	if err := decodeBody(r, form, new(struct{})); err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
-	var values object
-	if json.Unmarshal(bytes.TrimPrefix(data, []byte("\ufeff")), &values) == nil && len(values) > 0 {
-		fields := url.Values{}
-		for name, value := range values {
-			fields.Set(name, fmt.Sprint(value))
-		}
-		return fields, nil
-	}
-	fields, _ := url.ParseQuery(string(bytes.TrimSpace(data))) // it keeps the fields that parse
-	r.Body = io.NopCloser(bytes.NewReader(data))
-	_ = r.ParseMultipartForm(maxBodyBytes)
-	if len(r.PostForm) > 0 { // multipart, or a form that middleware has read
-		maps.Copy(fields, r.PostForm)
-	}
-	return fields, nil
+	return parseQuery(r, form, takes...)
 }
 
 // readJSON decodes the body of a change that takes all its arguments from there.
@@ -86,11 +52,12 @@ func readJSON(r *http.Request, form string, into any) error {
 	if _, err := parseQuery(r, form); err != nil {
 		return err
 	}
-	data, err := io.ReadAll(r.Body)
-	if err != nil {
-		return fmt.Errorf("%w: want a body of at most %d bytes: %w", errBadRequest, maxBodyBytes, err)
-	}
-	body := json.NewDecoder(bytes.NewReader(bytes.TrimPrefix(data, []byte("\ufeff"))))
+	return decodeBody(r, form, into)
+}
+
+// decodeBody reads JSON, because clients often state the wrong content type. The error for an empty body matches io.EOF.
+func decodeBody(r *http.Request, form string, into any) error {
+	body := json.NewDecoder(textfile.NewReader(http.MaxBytesReader(nil, cmp.Or[io.ReadCloser](r.Body, http.NoBody), maxBodyBytes)))
 	body.DisallowUnknownFields() // a misspelt "role" would make a voter of a learner
 	if err := body.Decode(into); err != nil {
 		return fmt.Errorf("%w: want %s: %w", errBadRequest, form, err)

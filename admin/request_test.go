@@ -1,6 +1,8 @@
 package admin
 
 import (
+	"net/http"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -18,7 +20,13 @@ func TestAmbiguousRequestsAreRefused(t *testing.T) {
 		}
 		expect(t, s, 400, "POST /transfer --x\r\nContent-Disposition: form-data; name=\"to\"\r\n\r\nb\r\n--x--\r\n",
 			"Content-Type: multipart/form-data; boundary=x")
+		expect(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			r.ParseForm()
+			s.ServeHTTP(w, r)
+		}), 400, "POST /transfer to=b", "Content-Type: application/x-www-form-urlencoded")
 		expect(t, s, 200, "POST /transfer?to=a&token=x {}")
+		expect(t, s, 200, "POST /transfer?to=a \r\n")
+		expect(t, s, 200, "POST /members \xff\xfe"+strings.Join(strings.Split(`{"id":"a"}`, ""), "\x00")+"\x00")
 		expect(t, s, 200, "POST /members \ufeff{\"id\":\"a\"}\r\n")
 		assert.Contains(t, expect(t, s, 200, "GET /readyz?noleader=0"), "leader")
 		assert.Contains(t, expect(t, s, 404, "GET /nothing"), `{"error":`)

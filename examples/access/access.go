@@ -6,11 +6,13 @@
 package access
 
 import (
-	"bytes"
 	"errors"
 	"flag"
 	"os"
 	"strings"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 
 	"github.com/raft/raft"
 )
@@ -27,7 +29,7 @@ func (r *Rules) AddRaftFlags(flags *flag.FlagSet) {
 	flags.Func("key-file", "a `file` with the key that all members share, from raftctl keygen; to change keys, repeat it:\n"+
 		"the first is presented, and all are accepted", func(name string) error {
 		key, err := readSecret(name)
-		r.keys = append(r.keys, key)
+		r.keys = append(r.keys, []byte(key))
 		return err
 	})
 	flags.BoolVar(&r.plainText, "plain-text", false, "let in everybody who reaches the ports, also from other machines and without the key")
@@ -36,25 +38,27 @@ func (r *Rules) AddRaftFlags(flags *flag.FlagSet) {
 // AddHTTPFlags adds -token-file.
 func (r *Rules) AddHTTPFlags(flags *flag.FlagSet) {
 	flags.Func("token-file", "a `file` with the token that all HTTP clients need, as a bearer token or as the password;\n"+
-		"without it and without -plain-text, only clients on this machine are served", func(name string) error {
-		token, err := readSecret(name)
-		if r.Token = string(bytes.TrimSpace(token)); err == nil && strings.ContainsFunc(r.Token, func(c rune) bool { return c < ' ' || c > '~' }) {
-			return errors.New("want one line of ASCII text, such as raftctl keygen prints")
-		}
+		"without it and without -plain-text, only clients on this machine are served", func(name string) (err error) {
+		r.Token, err = readSecret(name)
 		return err
 	})
 }
 
-// readSecret returns the content of a file, without its line end.
-func readSecret(name string) ([]byte, error) {
-	data, err := os.ReadFile(name)
-	if err == nil && len(bytes.TrimSpace(data)) == 0 {
-		return nil, errors.New("the file is empty: fill it with raftctl keygen")
+// readSecret returns the line in a file. However an editor or a shell has saved that, it is the same secret or an error.
+func readSecret(name string) (string, error) {
+	saved, err := os.ReadFile(name)
+	if err != nil {
+		return "", err
 	}
-	if line, ok := bytes.CutSuffix(data, []byte("\n")); ok {
-		data = bytes.TrimSuffix(line, []byte("\r"))
+	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), saved)
+	secret := strings.TrimSpace(string(text))
+	switch {
+	case err != nil || strings.ContainsFunc(secret, func(c rune) bool { return c < ' ' || c > '~' }):
+		return "", errors.New("want one line of ASCII text, such as raftctl keygen prints")
+	case secret == "":
+		return "", errors.New("the file is empty: fill it with raftctl keygen")
 	}
-	return data, err
+	return secret, nil
 }
 
 // TCPOptions returns others, and the options for -key-file and -plain-text.

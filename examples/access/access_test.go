@@ -32,11 +32,11 @@ func parse(t *testing.T, flagsAndTexts ...string) (rules Rules, err error) {
 }
 
 func TestFilesCountWithoutTheirLineEnds(t *testing.T) {
-	rules, err := parse(t, "-key-file", "first\n", "-key-file", " second\r\n", "-key-file", "a\nb\r", "-token-file", "token\r\n")
+	rules, err := parse(t, "-key-file", "first\n", "-key-file", "\ufeff second \r\n\r\n", "-key-file", "\xff\xfea\x00b\x00\r\x00\n\x00", "-token-file", "token\r\n")
 	require.NoError(t, err)
-	assert.Equal(t, Rules{Token: "token", keys: [][]byte{[]byte("first"), []byte(" second"), []byte("a\nb\r")}}, rules)
+	assert.Equal(t, Rules{Token: "token", keys: [][]byte{[]byte("first"), []byte("second"), []byte("ab")}}, rules)
 
-	for _, bad := range [][]string{{"-key-file", ""}, {"-token-file", " \n"}, {"-token-file", "two\nlines"}} {
+	for _, bad := range [][]string{{"-key-file", ""}, {"-key-file", "a\x00b\x00"}, {"-key-file", "two\nkeys"}, {"-token-file", " \n"}, {"-token-file", "two\nlines"}} {
 		_, err := parse(t, bad...)
 		assert.ErrorContains(t, err, "raftctl keygen")
 	}

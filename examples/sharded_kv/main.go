@@ -78,7 +78,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 
 func (s *settings) setFounders(list string) error {
 	s.founders = map[raft.NodeID]string{}
-	for item := range strings.FieldsSeq(strings.NewReplacer(",", " ", "\ufeff", "").Replace(list)) {
+	for item := range strings.FieldsSeq(strings.ReplaceAll(list, ",", " ")) {
 		id, address, _ := strings.Cut(item, "=")
 		if id == "" || address == "" || s.founders[raft.NodeID(id)] != "" {
 			return fmt.Errorf("%q is malformed or repeated: want ID=HOST:PORT", item)

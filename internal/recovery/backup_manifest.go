@@ -12,7 +12,6 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/raft/raft/internal/ops/textfile"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store/backup"
 	"github.com/raft/raft/internal/store/vfs"
@@ -22,6 +21,8 @@ import (
 const ManifestName = "manifest.json"
 
 const (
+	unfinishedManifestName = ManifestName + ".unfinished"
+
 	manifestVersion  = 1
 	maxManifestBytes = 256 << 20
 )
@@ -30,6 +31,9 @@ type manifest struct {
 	Version int           `json:"raft_backup_set"`
 	Backups []GroupBackup `json:"backups"`
 }
+
+// IsLeftByRun reports whether a name is that of a file which an interrupted run leaves in a set, and which is no backup.
+func IsLeftByRun(name string) bool { return name == vfs.LockName || name == unfinishedManifestName }
 
 // looseFile matches the names of backups that were taken one by one.
 var looseFile = regexp.MustCompile(`^(?:group[-_]?|g)?(\d+)(?:\.(?:backup|bak|snap))?(?:\.gz)?$`)
@@ -51,7 +55,7 @@ func readManifest(fs vfs.FS, dir string) ([]GroupBackup, error) {
 		return nil, err
 	}
 	defer file.Close() // it was only read
-	data, err := textfile.ReadFrom(readerOf(file), name, maxManifestBytes)
+	data, err := io.ReadAll(io.LimitReader(readerOf(file), maxManifestBytes))
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +64,7 @@ func readManifest(fs vfs.FS, dir string) ([]GroupBackup, error) {
 	case m.Version > manifestVersion:
 		return nil, fmt.Errorf("%w: %s has version %d, and this one reads version %d", backup.ErrNewer, name, m.Version, manifestVersion)
 	case err != nil:
-		return nil, fmt.Errorf("%w: %s cannot be read: %w", backup.ErrDamaged, name, err)
+		return nil, fmt.Errorf("%w: %s cannot be read: %w: want JSON in UTF-8 without a byte order mark, as it was written", backup.ErrDamaged, name, err)
 	case m.Version != manifestVersion || len(m.Backups) == 0:
 		return nil, fmt.Errorf("%w: %s is not the manifest of a set of backups", backup.ErrDamaged, name)
 	}

@@ -73,12 +73,12 @@ func (w SetWriter) WriteOn(ctx context.Context, fs vfs.FS, dir string) (backups 
 	if err := r.begin(); err != nil {
 		return nil, nil, err
 	}
-	manifest := filepath.Join(dir, ManifestName)
-	if err := r.prepare(ctx, manifest+".unfinished"); err != nil {
-		r.abandon(manifest + ".unfinished")
+	manifest, unfinished := filepath.Join(dir, ManifestName), filepath.Join(dir, unfinishedManifestName)
+	if err := r.prepare(ctx, unfinished); err != nil {
+		r.abandon(unfinished)
 		return nil, nil, err
 	}
-	if err := fs.Rename(manifest+".unfinished", manifest); err != nil {
+	if err := fs.Rename(unfinished, manifest); err != nil {
 		return nil, nil, err // either manifest may last, so all files stay
 	}
 	if err := fs.SyncDir(dir); err != nil {

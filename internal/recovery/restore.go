@@ -66,8 +66,7 @@ func withBackupSentinel(err error) error {
 	switch {
 	case errors.Is(err, backup.ErrDamaged), errors.As(err, new(*vfs.CorruptError)), errors.Is(err, vfs.ErrCorruptVersion):
 		return proto.WithSentinel(err, proto.ErrCorrupt)
-	case errors.Is(err, backup.ErrNewer), errors.As(err, new(vfs.NewerError)), errors.Is(err, backup.ErrPacked), errors.Is(err, backup.ErrLogFile),
-		errors.Is(err, backup.ErrNoBackup):
+	case errors.Is(err, backup.ErrNewer), errors.As(err, new(vfs.NewerError)), errors.Is(err, backup.ErrPacked), errors.Is(err, backup.ErrLogFile):
 		return proto.WithSentinel(err, proto.ErrUnsupported)
 	case errors.Is(err, vfs.ErrLocked):
 		return proto.WithSentinel(err, proto.ErrDataDirInUse)

@@ -137,7 +137,7 @@ func NewReader(r io.Reader) (*Reader, error) {
 		return nil, damaged(err, "it has no header")
 	}
 	if string(head[:len(magic)]) != magic {
-		return nil, damaged(nil, "it does not begin as a backup does")
+		return nil, damaged(nil, "it begins with %q, and a backup with %q: it may be the error of a download, or have passed through base64 or a redirection in PowerShell", head[:len(magic)], magic)
 	}
 	if v := binary.BigEndian.Uint32(head[len(magic):]); v == 0 {
 		return nil, damaged(nil, "its format has version 0")

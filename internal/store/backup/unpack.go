@@ -43,20 +43,6 @@ var packings = []struct {
 	{257, "ustar", "a tar archive"},
 }
 
-// ErrNoBackup is matched by the error for a text, which someone has taken for a backup.
-var ErrNoBackup = errors.New("this is not a backup")
-
-// texts are what is found in place of a backup, by their first bytes.
-var texts = []struct{ start, finding string }{
-	{"cmFmdC5", "it is base64: decode it first"},
-	{"H4sI", "it is base64: decode it first"},
-	{"\xff\xfe", "it is UTF-16, as a redirection in PowerShell makes of any output: have the backup written to a file"},
-	{"\xfe\xff", "it is UTF-16"},
-	{`{"`, "it is JSON, and may be the error of a download"},
-	{"{\n", "it is JSON"},
-	{"<", "it is markup, and may be the error of a download"},
-}
-
 // Unpack returns the content of a stream that may be compressed with gzip, and its first bytes. The
 // content of a gzip stream is [Entire], because its checksum comes last.
 func Unpack(r io.Reader) (content io.Reader, start []byte, err error) {
@@ -86,11 +72,6 @@ func checkFormat(start []byte) error {
 	for _, p := range packings {
 		if bytes.HasPrefix(start[min(p.offset, len(start)):], []byte(p.magic)) {
 			return fmt.Errorf("it is %s: %w", p.name, ErrPacked)
-		}
-	}
-	for _, t := range texts {
-		if bytes.HasPrefix(bytes.TrimPrefix(start, []byte("\ufeff")), []byte(t.start)) && !bytes.HasPrefix(start[1:], []byte("aft.")) { // not one flipped bit
-			return fmt.Errorf("%w: %s", ErrNoBackup, t.finding)
 		}
 	}
 	return nil

@@ -25,7 +25,7 @@ var mayImport = map[string]string{
 	"pulse":     "proto",
 	"stepped":   "replica procedure core store proto vfs wal driver hooks",
 	"replica":   "procedure core store proto backup budget guard meter prefetch quarantine route session snapshot vfs wal wire driver finding",
-	"recovery":  "host core store proto backup quarantine snapshot vfs wal crc32c textfile finding",
+	"recovery":  "host core store proto backup quarantine snapshot vfs wal crc32c finding",
 	"procedure": "core proto driver fitness",
 	"driver":    "core raftlog prefetch proto fitness finding",
 	"part":      "core fitness proto reach",
@@ -50,7 +50,7 @@ var mayImport = map[string]string{
 	"wire":       "crc32c",
 
 	// These are built on the public package.
-	"admin":     "raft backup health hooks pagestyle recovery finding errcode",
+	"admin":     "raft backup health hooks pagestyle recovery finding errcode textfile",
 	"raftctl":   "raft backup health placement proto recovery textfile finding errcode",
 	"placement": "raft finding health",
 	"health":    "raft proto quorum finding hooks",
@@ -99,6 +99,20 @@ func TestPublicModuleImportsNothingInternal(t *testing.T) {
 	for _, s := range sources(t, "fromhashicorp", "examples/pebble_store") {
 		for _, imported := range s.imports() {
 			assert.NotContains(t, imported, "/internal/", s.name)
+		}
+	}
+}
+
+// A program that uses only package raft does not grow by what the tools need.
+func TestLibraryLinksNothingOfTheTools(t *testing.T) {
+	for dirs, i := []string{"."}, 0; i < len(dirs); i++ {
+		for _, s := range sources(t, dirs[i]) {
+			for _, imported := range s.imports() {
+				assert.NotRegexp(t, `^(golang.org/x/text|net/http)\b`, imported, s.name)
+				if dir, isOurs := strings.CutPrefix(imported, modulePath+"/"); isOurs && !slices.Contains(dirs, dir) {
+					dirs = append(dirs, dir)
+				}
+			}
 		}
 	}
 }
