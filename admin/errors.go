@@ -1,9 +1,13 @@
 package admin
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
+	"strconv"
+	"time"
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/ops/errcode"
@@ -33,7 +37,27 @@ func writeError(w http.ResponseWriter, r *http.Request, err error) {
 		body.Words = fmt.Sprintf("%v: the leader is %s", raft.ErrNotLeader, notLeader.Leader) // its Raft address is of no use here
 	}
 	body.Advice = adviceFor(body.Code, r)
-	writeJSON(w, body.Code.Status(), body)
+	text, _ := json.Marshal(body) // cannot fail for strings and numbers
+	w.Header().Set("Content-Type", "application/json")
+	if r.ProtoMajor == 1 && r.ContentLength != 0 && r.Body != nil { // HTTP/2 ends an upload without ending the connection
+		w.Header().Set("Connection", "close")                       // otherwise the server waits for more of the body before it answers
+		w.Header().Set("Content-Length", strconv.Itoa(len(text)+1)) // so the answer is whole before the handler returns
+		defer linger(w, r)
+	}
+	w.WriteHeader(body.Code.Status())
+	_, _ = w.Write(append(text, '\n')) // fails only if the client has left
+}
+
+// lingerTime is how long a refused client has to notice the answer, and to stop sending.
+const lingerTime = 2 * time.Second
+
+// linger sends the answer, and discards the rest of the request for a moment. A connection that is closed with unread
+// bytes is reset, and the client may then lose the answer (RFC 9112, section 9.6).
+func linger(w http.ResponseWriter, r *http.Request) {
+	control := http.NewResponseController(w)
+	if control.EnableFullDuplex() == nil && control.SetReadDeadline(time.Now().Add(lingerTime)) == nil && control.Flush() == nil {
+		_, _ = io.Copy(io.Discard, r.Body)
+	}
 }
 
 func adviceFor(code errcode.Code, r *http.Request) string {

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"net"
@@ -66,7 +67,7 @@ type servedNode struct {
 // startNode starts a founder with its handler. The node stops when the test ends.
 func startNode(t *testing.T, config raft.Config, machine raft.StateMachine, transport raft.Transport, options Options) servedNode {
 	storage := &slowStorage{Storage: raft.NewMemoryStorage()}
-	config.Address, config.Storage, config.CompareInterval = config.Peers[config.ID], storage, compareInterval
+	config.Address, config.Storage, config.CompareInterval = cmp.Or(config.Address, config.Peers[config.ID]), storage, compareInterval
 	node, err := raft.NewNode(config, machine, transport)
 	require.NoError(t, err)
 	handler := Handler(node, options)

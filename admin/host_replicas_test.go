@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/ops/errcode"
 	"github.com/raft/raft/internal/test/testhosts"
 )
 
@@ -56,7 +57,7 @@ func TestBackupOfAnotherGroupNeedsAParameter(t *testing.T) {
 		require.NoError(t, node.TransferLeadership(t.Context(), "a"))
 		backup := expect(t, h, 200, "POST /groups/1/backup")
 		before := node.Status().LastIndex
-		assert.Contains(t, expect(t, h, 409, "POST /groups/2/restore "+backup), "of group 1, and not of group 2")
+		assert.Contains(t, expectCode(t, h, errcode.Foreign, "POST /groups/2/restore "+backup).Words, "of group 1, and not of group 2")
 		require.Equal(t, before, node.Status().LastIndex)
 		expect(t, h, 200, "POST /groups/2/restore?foreign=true "+backup)
 	})

@@ -24,9 +24,6 @@ var errRestoreNotAllowed = errcode.Forbidden.Errorf("this handler restores no ba
 // serveRestore leaves the body unread until the node is ready for it. So a client that has sent
 // "Expect: 100-continue" uploads nothing to a node that refuses.
 func (h *handler) serveRestore(w http.ResponseWriter, r *http.Request) {
-	if r.ProtoMajor == 1 {
-		w.Header().Set("Connection", "close") // otherwise the server waits for more of the body before it sends a refusal
-	}
 	if !h.options.AllowRestore {
 		writeError(w, r, errRestoreNotAllowed)
 		return
@@ -47,9 +44,6 @@ func (h *handler) serveRestore(w http.ResponseWriter, r *http.Request) {
 		source = &ownBackup{source: body, check: h.checkOrigin}
 	}
 	index, err := h.node.Restore(r.Context(), backup.Entire{Reader: source}) // so a request that breaks off late changes nothing
-	if body.hasBegun {                                                       // a client that is cut off while it sends may never read the answer
-		_, _ = io.Copy(io.Discard, body)
-	}
 	var unknown *raft.OutcomeUnknownError
 	switch {
 	case err == nil:
@@ -103,10 +97,9 @@ func codeOfRefusedRestore(err error, body *upload) errcode.Code {
 // upload is a long request body. Each read has its own deadline, so that the server's ReadTimeout does not
 // cut it off, and a client that stops sending does not hold it for ever.
 type upload struct {
-	body     io.Reader
-	control  *http.ResponseController
-	hasBegun bool
-	err      error // that has ended it
+	body    io.Reader
+	control *http.ResponseController
+	err     error // that has ended it
 }
 
 func newUpload(w http.ResponseWriter, r *http.Request) *upload {
@@ -122,7 +115,6 @@ func (u *upload) Read(p []byte) (n int, err error) {
 	if u.err != nil {
 		return 0, u.err
 	}
-	u.hasBegun = true
 	u.setDeadline(time.Now().Add(readTimeout))
 	if n, u.err = u.body.Read(p); u.err == io.EOF {
 		u.setDeadline(time.Time{}) // otherwise it would cancel the request while the cluster restores
