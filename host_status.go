@@ -8,6 +8,7 @@ import (
 	"github.com/raft/raft/internal/host"
 	"github.com/raft/raft/internal/host/overview"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/proto/finding"
 )
 
 // HostStatus is what a host knows about itself at one moment. [Host.Overview] adds the health of each group.
@@ -145,6 +146,10 @@ type HostOverview struct {
 	//	          voters; omitted with ReadyOptions.WithoutLeader
 	Readiness Readiness `json:"readiness"`
 
+	// KnowsReplicas says that the host has no doubt about which replicas it should have. If the check "replicas" fails
+	// nevertheless, that is about the groups in Groups.
+	KnowsReplicas bool `json:"knows_replicas"`
+
 	// Groups has all replicas, in the order of the constants of [GroupState].
 	Groups []GroupStatus `json:"groups"`
 }
@@ -154,6 +159,7 @@ func (h *Host) Overview(options ReadyOptions) HostOverview {
 	judged := h.engine.Overview(proto.ReadyOptions(options))
 	o := HostOverview{Status: h.statusOf(judged.Tenants), Readiness: readinessOf(judged.Readiness), Groups: make([]GroupStatus, len(judged.Groups))}
 	o.Address, o.Zone = h.config.Address, h.config.Zone
+	o.KnowsReplicas = !(judged.Findings.Set &^ finding.Unused).Bars(finding.Readiness)
 	ids := make([]NodeID, 0, 4*len(judged.Groups)) // one array for all groups
 	clone := func(members []NodeID) []NodeID {
 		if len(members) == 0 {

@@ -2,18 +2,15 @@ package main
 
 import (
 	"context"
-	"regexp"
 	"slices"
 	"time"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/proto/finding"
 )
 
 // completeTimeout is how long a set waits for hosts that cannot tell yet whether they have all their replicas, as after a start.
 const completeTimeout = 10 * time.Second
-
-// ofKnownGroups matches why a host is not ready, if the cause is no doubt about which replicas it should have.
-var ofKnownGroups = regexp.MustCompile(`^$|^(\d+ groups, such as )?group \d+: |^it is not a member of any group$`)
 
 // askAllGroups is askFleet for a set of backups. isComplete is false if a host that answers may lack replicas.
 func (t *tool) askAllGroups(ctx context.Context) (f fleet, isComplete bool, err error) {
@@ -50,9 +47,9 @@ func (t *tool) askAllGroups(ctx context.Context) (f fleet, isComplete bool, err 
 
 // incomplete returns the hosts that answer, and may lack replicas on which groups count.
 func (f fleet) incomplete() (ids []raft.NodeID) {
-	doubts := func(c raft.Check) bool { return c.Name == "replicas" && !ofKnownGroups.MatchString(c.Failure) }
+	fails := func(c raft.Check) bool { return c.Name == finding.HostCheck && c.Failure != "" }
 	for _, o := range f.overviews {
-		if slices.ContainsFunc(o.Readiness, doubts) || f.missesReplica(o.Status.ID) {
+		if !o.KnowsReplicas && slices.ContainsFunc(o.Readiness, fails) || f.missesReplica(o.Status.ID) {
 			ids = append(ids, o.Status.ID)
 		}
 	}

@@ -213,7 +213,7 @@ func (t *tool) inspectFolder(ctx context.Context, isEmpty error) error {
 	var files []recovery.GroupBackup
 	entries, _ := os.ReadDir(t.args[0]) // readSet has listed it
 	for _, entry := range entries {
-		if !entry.IsDir() && entry.Name()[0] != '.' {
+		if !entry.IsDir() && entry.Name()[0] != '.' && !recovery.IsLeftByRun(entry.Name()) {
 			files = append(files, recovery.GroupBackup{File: filepath.Join(t.args[0], entry.Name())})
 		}
 	}

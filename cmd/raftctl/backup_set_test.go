@@ -131,16 +131,20 @@ func TestVerifyNamesEachFileThatIsNoBackup(t *testing.T) {
 		s.run("replace-state set -yes", exitDamaged, "nothing is changed")
 		require.NoError(t, os.Remove("set/manifest.json"))
 		require.NoError(t, os.Remove("set/group-1.1.backup"))
-		s.run("verify set", exitDamaged, `(?s)group-2.1.backup +The backup is intact.*has no manifest.json`)
+		require.NoError(t, os.WriteFile("set/LOCK", nil, 0o600))
+		require.NoError(t, os.WriteFile("set/manifest.json.unfinished", []byte("{"), 0o600))
+		s.run("verify set", exitDamaged, `(?s)group-2.1.backup +The backup is intact.*has no manifest.json[^\n]*\n$`)
+		require.NoError(t, os.WriteFile("set/group-1.1.backup", backup[:len(backup)-1], 0o600))
+		s.run("verify set", exitDamaged, `has no manifest.json.*\nraftctl: 1 of 2 backups cannot be used`)
 
 		require.NoError(t, os.Mkdir("folder", 0o700))
 		require.NoError(t, os.WriteFile("folder/monday", backup, 0o600))
 		s.run("verify folder", 0, "monday +The backup is intact")
 		for content, want := range map[string]string{
-			base64.StdEncoding.EncodeToString(backup): "base64", "\xff\xfer\x00a\x00": "UTF-16", `{"error":"no leader"}`: "JSON", "<html>": "markup",
+			base64.StdEncoding.EncodeToString(backup): "cmFmdC5i", string(asPowerShellSaves(string(backup))): "xfer", `{"error":"no leader"}`: "error",
 		} {
 			require.NoError(t, os.WriteFile("folder/tuesday", []byte(content), 0o600))
-			s.run("verify folder", exitFailed, "tuesday: .*this is not a backup: it is "+want)
+			s.run("verify folder", exitDamaged, `tuesday: .*it begins with "\S*`+want+".*download.*base64.*PowerShell")
 		}
 	})
 }

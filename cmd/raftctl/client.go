@@ -3,10 +3,12 @@ package main
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptrace"
 	"os"
@@ -16,6 +18,8 @@ import (
 
 // maxAnswerBytes bounds an answer in JSON, and an event.
 const maxAnswerBytes = 64 << 20
+
+const notRaftAddress = "-addr must be an HTTP address, not the Raft address"
 
 // isFromAdmin reports whether a response is from the admin handler, and not from a proxy or the application.
 func isFromAdmin(response *http.Response) bool { return response.Header.Get("Raft-Admin") != "" }
@@ -113,16 +117,16 @@ func (t *tool) send(ctx context.Context, base string, r request) (*http.Response
 		return nil, context.Cause(ctx)
 	case errors.Is(err, http.ErrSchemeMismatch):
 		return nil, failf(exitUnreachable, "%w (to do without TLS, and send any credentials in clear, begin the address with http://)", err)
+	case errors.As(err, new(*tls.CertificateVerificationError)): // a Raft port has a certificate of its own
+		return nil, failf(exitUnreachable, "%w (check -cacert; %s)", err, notRaftAddress)
 	case err != nil && !connected.Load():
 		return nil, exitError{err, exitUnreachable}
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return nil, r.unanswered(fmt.Errorf("%s has not answered within -timeout %v", out.URL.Host, t.timeout))
 	case err != nil && r.path != "/status": // the probe of /status has shown that the address is right
 		return nil, r.unanswered(err)
-	case err != nil && out.URL.Scheme == "https":
-		return nil, r.unanswered(fmt.Errorf("%w (a server that wants a client certificate needs -cert and -key)", err))
 	case err != nil:
-		return nil, r.unanswered(fmt.Errorf("%w (-addr must be an HTTP address, not the Raft address, and with https:// for TLS)", err))
+		return nil, r.unanswered(fmt.Errorf("%w (%s)", err, t.adviceForSilence(out, err)))
 	case response.StatusCode != http.StatusOK:
 		defer response.Body.Close()
 		return nil, r.refusal(response)
@@ -131,5 +135,21 @@ func (t *tool) send(ctx context.Context, base string, r request) (*http.Response
 		return nil, r.unanswered(fmt.Errorf("%s: %w", out.URL.Redacted(), errNoHandler))
 	default:
 		return response, nil
+	}
+}
+
+// adviceForSilence says why a server may have accepted a connection, and not answered in HTTP. A Raft port with TLS refuses a
+// client's certificate as any other server does.
+func (t *tool) adviceForSilence(out *http.Request, err error) string {
+	alert, isOfNetwork := errors.AsType[*net.OpError](err)
+	switch {
+	case out.URL.Scheme == "http":
+		return notRaftAddress + ", and with https:// for TLS"
+	case t.cert == "":
+		return notRaftAddress + ", and a server that wants a client certificate needs -cert and -key"
+	case isOfNetwork && alert.Op == "remote error": // so crypto/tls reports an alert
+		return notRaftAddress + ", and the server must trust the certificate in -cert"
+	default:
+		return notRaftAddress
 	}
 }

@@ -25,7 +25,7 @@ func isSetArgument(name string) bool {
 	isData := func(e os.DirEntry) bool {
 		return filepath.Ext(e.Name()) == ".wal" || slices.Contains([]string{"begun", "snapshots", "groups", "cluster"}, e.Name())
 	}
-	isFile := func(e os.DirEntry) bool { return !e.IsDir() && e.Name() != "LOCK" }
+	isFile := func(e os.DirEntry) bool { return !e.IsDir() && !recovery.IsLeftByRun(e.Name()) }
 	return hasManifest(name) || slices.ContainsFunc(entries, isFile) && !slices.ContainsFunc(entries, isData)
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/recovery"
@@ -14,7 +15,7 @@ func (t *tool) readHost(ctx context.Context, dir string, more ...recovery.Inspec
 	s, err := recovery.InspectHost(ctx, dir, t.progress("groups read"), more...)
 	if errors.Is(err, raft.ErrCorrupt) {
 		err = fmt.Errorf(`%w. With Config.Repair the host starts, and other members repair it. If no other has a group, `+
-			`"raftctl salvage %s/groups/N FILE" makes a backup from its newest good snapshot`, err, dir)
+			`"%s" makes a backup from its newest good snapshot`, err, suggest("salvage", []string{filepath.Join(dir, "groups", "N"), "FILE"}))
 	}
 	return s, err
 }

@@ -19,7 +19,6 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/ops/errcode"
-	proto "github.com/raft/raft/internal/proto"
 )
 
 // Exit codes. Scripts rely on the numbers.
@@ -90,7 +89,9 @@ func (t *tool) main(ctx context.Context, args []string) int {
 	t.stderr = &lockedWriter{w: t.stderr}
 	err := t.run(ctx, args)
 	if err != nil {
-		fmt.Fprintln(t.stderr, "raftctl:", printable(proto.ErrorText(err)))
+		for line := range strings.SplitSeq(err.Error(), "\n") { // errors.Join gives each error a line
+			fmt.Fprintln(t.stderr, "raftctl:", printable(strings.TrimPrefix(line, "raft: ")))
+		}
 	}
 	switch {
 	case exitCode(err) == exitUsage:

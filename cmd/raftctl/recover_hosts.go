@@ -69,7 +69,7 @@ func stepsAfterRecovery(lost []raft.NodeID) []row {
 		return []row{{start + rebalance}}
 	}
 	return []row{
-		{start + "raftctl retire " + strings.ReplaceAll(joinIDs(lost), ",", " ") + " -voters 3 -force"},
+		{start + suggest("retire", strings.Split(joinIDs(lost), ","), "-voters", "3", "-force")},
 		{"If new hosts take the ids of the lost ones, run this instead: " + rebalance},
 	}
 }

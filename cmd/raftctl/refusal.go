@@ -10,7 +10,6 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/raft/raft"
 	"github.com/raft/raft/internal/ops/errcode"
 	proto "github.com/raft/raft/internal/proto"
 )
@@ -49,7 +48,7 @@ func (r request) refusal(response *http.Response) error {
 		return failf(exitUnhealthy, "%w (-addr must include the leader's admin handler)", err)
 	case status == http.StatusServiceUnavailable:
 		return exitError{err, exitUnhealthy}
-	case errors.Is(err, raft.ErrCorrupt):
+	case status == http.StatusUnprocessableEntity:
 		return exitError{err, exitDamaged}
 	default:
 		return exitError{err, exitFailed}

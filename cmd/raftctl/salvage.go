@@ -22,7 +22,7 @@ func (t *tool) salvage(ctx context.Context) error {
 		defer stop()
 		if last, err = recovery.Salvage(dir, interruptible{ctx, w}, t.diverged); err == nil {
 			t.warnf(`the backup lacks every command after entry %d, acknowledged ones too. `+
-				`"raftctl log %s -from %d" shows those that can still be read.`, last.Index, dir, last.Index+1)
+				`"%s" shows those that can still be read.`, last.Index, suggest("log", []string{dir}, "-from", fmt.Sprint(last.Index+1)))
 		}
 		return err
 	}

@@ -86,6 +86,11 @@ func withDataDirs(t *testing.T, test func(*testing.T, *shell)) {
 // run checks the exit code of a command line, and its output against a regular expression.
 func (s *shell) run(line string, code int, want string) string {
 	s.Helper()
+	return s.runWords(strings.Fields(line), code, want)
+}
+
+func (s *shell) runWords(line []string, code int, want string) string {
+	s.Helper()
 	var out strings.Builder
 	t := &tool{stdin: strings.NewReader(s.stdin), stdout: &out, stderr: &out, untilSignal: context.WithCancel}
 	t.getenv = func(name string) string { return s.env[name] }
@@ -103,7 +108,7 @@ func (s *shell) run(line string, code int, want string) string {
 	if s.input != nil {
 		t.stdin = s.input
 	}
-	require.Equal(s, code, t.main(ctx, strings.Fields(line)), "%s\n%s", line, &out)
+	require.Equal(s, code, t.main(ctx, line), "%s\n%s", line, &out)
 	require.Regexp(s, want, out.String(), line)
 	return out.String()
 }

@@ -49,14 +49,14 @@ func (t *tool) compareSurvivors() error {
 	best, err := bestSurvivor(all)
 	if err == nil && unread == nil { // a directory that is in use or misspelled may be the best
 		value["recover"] = best.Dir
-		rows = append(rows, row{}, row{fmt.Sprintf("If the majority is lost for good, recover %s: raftctl recover %[1]s %s", best.Dir, best.ID)})
+		rows = append(rows, row{}, row{fmt.Sprintf("If the majority is lost for good, recover %s: %s", best.Dir, suggest("recover", []string{best.Dir, string(best.ID)}))})
 		for _, c := range all {
 			switch {
 			case c.survivorView == nil || c.Cluster != best.Cluster || c.compareLog(best) <= 0:
 			case c.Witness:
 				t.warnf(`the witness in %s has a later log than %s, and those entries may be acknowledged. If it and the remaining data members `+
-					`are a majority, start them and recover nothing: it passes the entries on. Otherwise "raftctl log %[1]s -from %[3]d" shows what a recovery may lose.`,
-					c.Dir, best.Dir, best.CommitIndex+1)
+					`are a majority, start them and recover nothing: it passes the entries on. Otherwise "%s" shows what a recovery may lose.`,
+					c.Dir, best.Dir, suggest("log", []string{c.Dir}, "-from", fmt.Sprint(best.CommitIndex+1)))
 			case c.findings().Bars(finding.Recovery):
 				t.warnf(`%s has a later log than %s, but %v. Keep it: "raftctl log" shows what would be lost.`, c.Dir, best.Dir, c.findings().Check(finding.Recovery))
 			default:

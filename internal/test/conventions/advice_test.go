@@ -23,3 +23,17 @@ func TestNoMessageAdvisesEmptyingADirectory(t *testing.T) {
 		})
 	}
 }
+
+// filledInCommand matches a text in which a command of raftctl gets an argument from a verb, or from what is appended.
+var filledInCommand = regexp.MustCompile(`raftctl [a-z][a-z-]*( -?[a-z-]+)? (%|"$)`)
+
+func TestSuggestedCommandsAreQuoted(t *testing.T) {
+	for _, s := range sources(t, "cmd/raftctl") {
+		ast.Inspect(s.File, func(node ast.Node) bool {
+			if text, ok := node.(*ast.BasicLit); ok && text.Kind == token.STRING {
+				assert.Empty(t, filledInCommand.FindString(text.Value), "%s: use suggest", s.at(text))
+			}
+			return true
+		})
+	}
+}
