@@ -81,8 +81,8 @@ func (p *Peers) HasNews(t *part.Turn) bool {
 
 func (p *Peers) advanceProbes(t *part.Turn) {
 	s := &p.probes
-	if usesHost := usesProbesOfHost(t); usesHost != s.usesHost || !usesHost && (s.reconfigured != t.Reconfigured() || s.leader != t.Leader()) {
-		s.reconfigured, s.leader, s.usesHost = t.Reconfigured(), t.Leader(), usesHost
+	if usesHost := usesProbesOfHost(t); usesHost != s.usesHost || !usesHost && (s.reconfigured != t.Reconfigured() || s.leader != p.callableLeader(t)) {
+		s.reconfigured, s.leader, s.usesHost = t.Reconfigured(), p.callableLeader(t), usesHost
 		linked, needed := p.probed(t)
 		s.SetPeers(t.Now, linked)
 		s.SetNeeded(t.Now, needed)
@@ -97,12 +97,23 @@ func (p *Peers) advanceProbes(t *part.Turn) {
 	s.hasLostMajority = !t.Leads() && p.Reach(t).HasLostPeer() && p.Reach(t).HasLostMajority(seatOf(t))
 }
 
+// callableLeader returns the leader, or "" while this node lacks its address, as a new one does until it has the log. Probes
+// could only fail meanwhile, and each failure puts off the next probe.
+func (p *Peers) callableLeader(t *part.Turn) proto.NodeID {
+	if p.book.Names(t.Leader()) || t.Configuration().Slot(t.Leader()).IsMember() {
+		return t.Leader()
+	}
+	return ""
+}
+
 // probed returns the peers that this node needs, and those together with the voters, which it may need next.
 func (p *Peers) probed(t *part.Turn) (linked, needed []proto.NodeID) {
 	if p.probes.usesHost || p.settings.SkipsProbes {
 		return nil, nil
 	}
-	needed = seatOf(t).Needs()
+	seat := seatOf(t)
+	seat.Leader = p.callableLeader(t)
+	needed = seat.Needs()
 	linked = part.Without(slices.Concat(needed, t.Configuration().Incoming, t.Configuration().Outgoing), t.ID())
 	slices.Sort(linked)
 	return slices.Compact(linked), needed

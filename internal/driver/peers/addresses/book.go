@@ -77,6 +77,12 @@ func (a *Book) RecordNewLeader(id proto.NodeID, address string) {
 // NewLeader returns that leader, or "".
 func (a *Book) NewLeader() proto.NodeID { return a.newLeader.ID }
 
+// Names reports whether a node is among the candidates, or will be after the next [Book.Update], unless that has a new configuration.
+func (a *Book) Names(id proto.NodeID) bool {
+	_, isNamed := a.named[id]
+	return isNamed || id == a.newLeader.ID
+}
+
 // TryLeader reports whether the leader of a term is to be called, because it has several candidates.
 func (a *Book) TryLeader(id proto.NodeID, term proto.Term) bool {
 	if a.testedIn == term {
