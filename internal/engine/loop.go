@@ -54,6 +54,7 @@ func newLoop(n *Node) *loop {
 func (l *loop) BeginDisk() {
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	l.hasWorkers, l.endWatch = true, func() {}
+	l.node.forgetFindings()
 	l.runner.beginApplying()
 	l.home.beginDisk()
 	l.node.starting.Do(func() { close(l.node.started) })

@@ -32,6 +32,12 @@ func (n *Node) reportFinding(err error) {
 	n.Replica.ReportFinding(err)
 }
 
+// forgetFindings drops what scrubs have found on an earlier disk.
+func (n *Node) forgetFindings() {
+	n.Scrubber.Forget()
+	n.finding.Store("")
+}
+
 // watchLog calls fail once the file that a log writes to is gone. The next write would notice too, but until then
 // an idle node would pass for a good copy.
 func watchLog(ctx context.Context, electionTimeout time.Duration, check func() error, fail func(error)) {

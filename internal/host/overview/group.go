@@ -210,7 +210,7 @@ func (v *groupView) addHostFindings(t *host.Tenant, links *proto.Links, table re
 	if pass, _ := v.node.Scrubber.Last(); pass.Err != nil {
 		v.Damaged = true
 		v.worsen(urgencyOwnTrouble, proto.ErrorText(pass.Err))
-		if store.IsDamage(pass.Err) && !pass.Ended.Before(v.LastRepair) {
+		if store.IsDamage(pass.Err) {
 			v.addRisk(finding.Damaged, urgencyOwnTrouble, "its replica here is damaged")
 		}
 	}

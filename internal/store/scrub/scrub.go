@@ -102,6 +102,13 @@ func (s *Scrubber) Publish(pass Pass) {
 	s.last, s.ended = pass, make(chan struct{})
 }
 
+// Forget drops the last pass, because the files that it has read are gone.
+func (s *Scrubber) Forget() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.last = Pass{}
+}
+
 // Last returns the last pass, and a channel that is closed once there is another one.
 func (s *Scrubber) Last() (Pass, <-chan struct{}) {
 	s.mu.Lock()
