@@ -74,8 +74,8 @@ var (
 var ErrDiverged = proto.ErrDiverged
 
 // CorruptError reports a missing or damaged file. A vote or an acknowledged entry may be lost, so the node does not
-// start, and leaves its files as they are. Config.Repair heals it. Otherwise remove the member, and add it again with
-// an empty directory. On a [Host], keep the directory and call [Host.Delete].
+// start, and leaves its files as they are. Config.Repair heals it. Otherwise start the member with an empty directory
+// and Config.Join, and it rejoins. On a [Host], keep the directory, call [Host.Delete], and add the member again.
 //
 // Its fields are:
 //

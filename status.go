@@ -71,7 +71,7 @@ type Status struct {
 	// Backup is the latest running call of [Node.Backup], or nil.
 	Backup *SnapshotTransfer `json:"backup,omitempty"`
 
-	// Scrub is the last scrub since the start, or nil.
+	// Scrub is the last scrub since the start or the last repair, or nil.
 	Scrub *ScrubStatus `json:"scrub,omitempty"`
 
 	// Repairs counts how often the node has set damaged data aside since its start, see Config.Repair.
@@ -142,6 +142,8 @@ const (
 	CauseOneCopy        Cause = proto.CauseOneCopy        // the cluster has a witness, and only one data member votes and keeps up
 	CauseDiverged       Cause = proto.CauseDiverged       // its own state has differed or may have, and has not agreed since; see ErrDiverged
 	CauseNoCommit       Cause = proto.CauseNoCommit       // its leader has committed no entry of its own term, so reads wait
+	CauseCommandHangs   Cause = proto.CauseCommandHangs   // one call of Apply or ApplyBatch has taken 20 s by default; Reason names its entry
+	CauseOldState       Cause = proto.CauseOldState       // it is no member, and keeps a durable state whose log its host lacks
 )
 
 // ScrubStatus is the result of a scrub, see Config.ScrubInterval.

@@ -4,12 +4,16 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/fitness"
 	"github.com/raft/raft/internal/driver/membership"
 	"github.com/raft/raft/internal/driver/part"
 	"github.com/raft/raft/internal/driver/standing"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/finding"
 )
+
+// StallTimeouts is after how many election timeouts a state machine without progress counts as stuck.
+const StallTimeouts = fitness.StallTimeouts
 
 // View is what other layers may know of a driver and its core. It shows no leader while a witness leads.
 type View struct {

@@ -100,7 +100,7 @@ func lastConfiguration(s proto.HardState) proto.Configuration {
 
 // isJoining reports whether a replica with this status is new to its group, replaces no other, and has not caught up yet.
 func (t *Tenant) isJoining(s *proto.Status) bool {
-	if r := t.running(); r != nil && r.HasLostDisk() || s.Has(proto.CauseApplyStalled) {
+	if r := t.running(); r != nil && r.HasLostDisk() || s.Has(proto.CauseApplyStalled) || s.Has(proto.CauseCommandHangs) {
 		return false
 	}
 	if t.isAddition || t.isNewcomer() {

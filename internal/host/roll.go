@@ -147,7 +147,7 @@ func (h *Host) hasRegainedGroupWith(peer proto.NodeID) bool {
 // checkComplete returns an error while groups may count on replicas that the host lacks.
 func (h *Host) checkComplete() error {
 	if missed := h.missedGroups(); len(missed) > 0 {
-		return fmt.Errorf("leaders may expect replicas that it has not opened: %d in all, the first of group %d", len(missed), missed[0])
+		return h.missedError(missed)
 	}
 	if h.isIntroduced.Load() {
 		return nil
@@ -158,6 +158,20 @@ func (h *Host) checkComplete() error {
 		return fmt.Errorf("groups on %v have not contacted it yet", peers)
 	}
 	return fmt.Errorf("it waits for %v after its start, in case existing groups contact it", listenTimeouts*h.settings.ElectionTimeout)
+}
+
+// missedError names a deleted replica first, because no leader opens that one unasked.
+func (h *Host) missedError(missed []proto.GroupID) error {
+	for _, group := range missed {
+		if l, _ := h.label(group); l.state == labelDeleted && !l.replacesLostDisk {
+			return fmt.Errorf("it has deleted its replica of group %d, which may still have it as a member: %s", group, adviceAfterDeletion(group))
+		}
+	}
+	return fmt.Errorf("leaders may expect replicas that it has not opened: %d in all, the first of group %d", len(missed), missed[0])
+}
+
+func adviceAfterDeletion(group proto.GroupID) string {
+	return fmt.Sprintf("a deleted replica does not return by itself, so add the host again (raftctl add -group %d, or EnsureMember), or remove it from that group", group)
 }
 
 // missedGroups returns the groups without a replica whose leaders have sent a heartbeat lately, or have had no time to.

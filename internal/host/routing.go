@@ -157,7 +157,8 @@ func addsNewcomer(request proto.PeerRequest) bool {
 // initial member that asks gets no answer that would let it bootstrap the group.
 func (h *Host) absentError(group proto.GroupID) error {
 	if l, _ := h.label(group); l.state == labelDeleted { // Open has checked the labels
-		return fmt.Errorf("%w: host %s has deleted its replica of group %d, so the group exists or has existed", proto.ErrOtherDisk, h.settings.ID, group)
+		return fmt.Errorf("%w: host %s has deleted its replica of group %d, so the group exists or has existed: %s",
+			proto.ErrOtherDisk, h.settings.ID, group, adviceAfterDeletion(group))
 	}
 	return fmt.Errorf("%w: host %s has no replica of group %d", proto.ErrOtherDisk, h.settings.ID, group)
 }

@@ -53,6 +53,7 @@ func (s Status) Findings(options ReadyOptions) (r finding.Record) {
 			r.Add(f, OrUnknown(because))
 		}
 	}
+	add(finding.Lagging, s.Has(CauseCommandHangs), s.Reason) // before the lag that follows from it
 	lag, maxLag := LagBetween(s.AppliedIndex, max(s.CommitIndex, s.LeaderCommitIndex)), cmp.Or(options.MaxLag, DefaultMaxLag)
 	if lag > maxLag {
 		r.Add(finding.Lagging, fmt.Sprintf("%d committed entries are not applied, want at most %d", lag, maxLag))

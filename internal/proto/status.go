@@ -83,6 +83,8 @@ const (
 	CauseOneCopy        Cause = "one_copy"        // the cluster has a witness, and only one data member votes and keeps up
 	CauseDiverged       Cause = "diverged"        // its own state has differed or may have, and has not agreed since
 	CauseNoCommit       Cause = "no_commit"       // its leader has committed no entry of its own term, so reads wait
+	CauseCommandHangs   Cause = "command_hangs"   // one call of Apply or ApplyBatch has taken 40 election timeouts
+	CauseOldState       Cause = "old_state"       // it is no member, and keeps a state whose log its host lacks
 )
 
 // ScrubStatus is the result of reading and checking the log and the snapshots of a node.

@@ -53,8 +53,9 @@ type applier struct {
 
 	restoring atomic.Pointer[progress] // nil unless the state machine restores a snapshot
 	answered  atomic.Uint64            // the last entry whose proposer was answered; the loop learns it later
-	answering bool                     // callbacks of proposers are running, not the state machine
-	claimed   []driver.WaitingRun      // callers that are still to be answered
+	executing executing
+	answering bool                // callbacks of proposers are running, not the state machine
+	claimed   []driver.WaitingRun // callers that are still to be answered
 
 	size     int // of the next chunk, in commands
 	commands []Command
@@ -276,11 +277,14 @@ func (a *applier) execute() (err error) {
 	at, last := a.commands[0].Index, &a.commands[len(a.commands)-1]
 	a.lastCommand, a.idleAfter = last.Index, proto.EntryID{Index: last.Index, Term: last.Term}
 	defer func() {
+		a.executing.first.Store(0)
 		if p := recover(); p != nil {
 			err = ofApplication(fmt.Errorf("state machine panicked at entry %d: %v\n%s", at, p, debug.Stack()))
 		}
 	}()
 	if a.machine.ApplyBatch != nil {
+		a.executing.last.Store(uint64(last.Index))
+		a.executing.first.Store(uint64(at))
 		if err := a.machine.ApplyBatch(a.commands, a.results); err != nil {
 			return ofApplication(fmt.Errorf("state machine could not apply entries %d to %d: %w", at, a.lastGathered(), err))
 		}
@@ -291,6 +295,7 @@ func (a *applier) execute() (err error) {
 			break
 		}
 		at = command.Index
+		a.executing.first.Store(uint64(at))
 		a.results[i].Response, a.results[i].Err = a.machine.Apply(command.Data)
 	}
 	return nil

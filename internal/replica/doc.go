@@ -14,6 +14,7 @@
 //   - forwarding.go, flight.go: how commands get to another node that leads. guests.go, guest_outcomes.go: that node's side.
 //   - context_errors.go, retry.go: the errors of calls that are cancelled or retried.
 //   - state_machine.go, applier.go, sessions.go, values.go: the calls of the state machine, and the answers to proposers.
+//     hang.go: a call that does not return.
 //   - snapshots.go, backup.go: the jobs that write, send and receive the state, and Backup. snapshot_restore.go: how the applier restores it.
 //     checkpoint.go: how it makes a durable state suffice for a start.
 //   - restore.go, backup_check.go: a backup replaces the state of the running cluster. old_trial.go: what version 0.4.0 has left of that.

@@ -38,7 +38,7 @@ func (r *Replica) undoTrial(ctx context.Context, fs vfs.FS, dir string) error {
 			err = errors.New(err.Error())
 		}
 		return fmt.Errorf("the state machine has tried a backup, and cannot get its own state back: %w. "+
-			"If that persists, replace this member: "+proto.DiscardData+" and its state, and add it again", err)
+			"If that persists, replace this member: "+proto.DiscardData+" and its state, then "+proto.AddAgain, err)
 	case undone == nil:
 		return remove()
 	}

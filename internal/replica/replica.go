@@ -163,6 +163,7 @@ type diskState struct {
 	spare     reusable      // for the inbox
 	alarm     time.Duration // when the next turn is due at the latest
 	turnMeter turnMeter
+	hangWatch hangWatch
 	tuned     *Tuning // what the driver has
 
 	// The values that were last published.
@@ -236,6 +237,7 @@ func (r *Replica) Status(now time.Duration) proto.Status {
 	}
 	s.Restoring = r.applier.restoring.Load().status(now)
 	s.AddReason(proto.CauseNotAdmitted, r.blockedReason)
+	s.AddReason(proto.CauseCommandHangs, r.hangWatch.describe(now))
 	r.hasLostDisk.CompareAndSwap(false, r.ticket != nil || r.driver.HasLostDisk())
 	var shortfall *membership.Shortfall
 	if found := r.driver.Shortfall(now); found.Vacant+found.NewVoter+found.Awaited != "" || found.Missing != nil {

@@ -144,7 +144,7 @@ func checkEmptyState(c *core.Core, found *state.Recovered) error {
 		return nil
 	}
 	return fmt.Errorf("raft: the state machine of node %s %w, or holds a part of a snapshot: it has made commands durable, and now reports "+
-		"none. Give it its data back, or replace this member: "+proto.DiscardData+" and its state, and add it again. If no other member "+
+		"none. Give it its data back, or replace this member: "+proto.DiscardData+" and its state, then "+proto.AddAgain+". If no other member "+
 		"has the data, empty the state machine and recover the cluster from this node, whose log has all commands", c.ID(), errLostState)
 }
 

@@ -158,7 +158,7 @@ func (r *Replica) loadState(storage store.Storage, returning *proto.Ticket) (pro
 // describes how that happens.
 func (r *Replica) saveFirstState(storage store.Storage, returning *proto.Ticket) (state proto.StorageState, err error) {
 	if r.settings.RequireExisting && returning == nil {
-		return state, fmt.Errorf("%w: node %s has RequireExisting set: find its storage, or unset it if this node has never run", proto.ErrNoData, r.ID())
+		return state, fmt.Errorf("%w: node %s has RequireExisting set: find its storage, or unset it for one start if this node has never run or has lost its data", proto.ErrNoData, r.ID())
 	}
 	if snapshots := store.SnapshotsOf(storage); snapshots != nil {
 		if err := snapshots.CheckNoOrphans(); err != nil {
@@ -172,7 +172,7 @@ func (r *Replica) saveFirstState(storage store.Storage, returning *proto.Ticket)
 	case returning != nil:
 		if last := r.loadClusterRecord().LastUse; r.settings.Core.NameAndAddress().IsCopyOf(last) {
 			return state, fmt.Errorf("%w: the directory of node %s was in the middle of a repair at %s, in cluster %q, "+
-				"and is treated as a copy: "+proto.DiscardData+" and its state, and start the node with Join", proto.ErrWrongCluster, r.ID(), last.Address, last.Cluster)
+				"and is treated as a copy: "+proto.DiscardData+" and its state, then "+proto.AddAgain, proto.ErrWrongCluster, r.ID(), last.Address, last.Cluster)
 		}
 		batch.HardState.Fingerprint = returning.Fingerprint // the state machine fits no other cluster
 		known = r.inheritedRecord()
@@ -308,7 +308,7 @@ func beginAtSnapshot(ctx context.Context, c *core.Core, snapshots *store.Snapsho
 	case keepsState && (!v.KeepsSessions || found.IsBehindCheckpoint):
 		return 0, fmt.Errorf("raft: the state machine of node %s %w: it has applied entry %d, "+
 			"and the entries up to %d are in no log and no snapshot here, since it had made them durable. "+
-			"The data directory is intact. Give the state machine its data back, or replace this member: "+proto.DiscardData+", and add it again",
+			"The data directory is intact. Give the state machine its data back, or replace this member: "+proto.DiscardData+", then "+proto.AddAgain,
 			id, errLostState, applied, first-1)
 	default:
 		return 0, fmt.Errorf("raft: node %s has no snapshot of entry %d, and its log starts after that entry: "+

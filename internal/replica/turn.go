@@ -66,6 +66,7 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 	r.lease.publish(v.LeaseEnd, v.Applied) // before anything of this step leaves
 	r.turnMeter.observe(now, &in, &w, &v, r.files)
 	r.crowd.observe(now, &w)
+	r.watchApplier(now, v.Term)
 	r.spare = in.reusable
 	r.spare.empty()
 	r.Inbox.allowDeferring(d.Deferrable()) // before the work begins whose results may wait

@@ -143,5 +143,5 @@ func (s *survey) finding() string {
 	case len(s.foreign) == 0:
 		return ""
 	}
-	return fmt.Sprintf("%v of its Peers or members belong to another cluster, which may take writes too: correct Peers, or keep one cluster; for each node of the other, "+proto.DiscardData+" and let it join", s.foreign)
+	return fmt.Sprintf("%v of its Peers or members belong to another cluster, which may take writes too: correct Peers, or keep one cluster; for each node of the other, "+proto.DiscardData+", then "+proto.AddAgain, s.foreign)
 }

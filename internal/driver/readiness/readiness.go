@@ -113,7 +113,7 @@ func (l *Lag) Explain(f Facts, s *proto.Status) {
 		s.Addf(proto.CauseCatchingUp, "it is catching up after its start")
 	}
 	if stall > 0 {
-		s.Addf(proto.CauseApplyStalled, "entry %d is committed, and nothing has been applied for %v", f.Applied+1, stall.Round(time.Second))
+		s.Addf(proto.CauseApplyStalled, "its applied index has stood still for %v", stall.Round(time.Second))
 	}
 	if l.backlog.IsLogStuck(f.Now, at) && !at.IsRestoring {
 		s.Addf(proto.CauseLogBehind, "its log ends at entry %d, its leader has committed entry %d, and no entries arrive", at.Last, l.backlog.Reachable(at))

@@ -193,12 +193,13 @@ func (s *Standing) Explain(t *part.Turn, status *proto.Status) {
 	case c.Index == 0 && t.Incoming() != nil:
 		because("it learns the members from its first snapshot, which %s is sending", t.Incoming().Peer())
 	case c.Index == 0 && t.Settings().OldState > 0:
-		because("it waits until a leader adds it, and does not bootstrap, because %s", proto.StateWithoutLog(t.Settings().OldState))
+		because("it waits until a leader adds it")
+		status.Addf(proto.CauseOldState, "it does not bootstrap, because %s", proto.StateWithoutLog(t.Settings().OldState))
 	case c.Index == 0 && s.isInPeers(t.ID()) && len(s.survivors(t)) > 0:
 		because("it waits until a leader adds it, and does not bootstrap, because it has seen an existing cluster with %v; if that cluster is gone for good, "+
 			proto.DiscardData+" and start it again", s.survivors(t))
 	case c.Index == 0 && s.isInPeers(t.ID()):
-		because("it waits until a leader adds it, or until all of Peers run and know no cluster")
+		because("it waits until a leader adds it, or until all of Peers run, have equal Peers and know no cluster")
 	case c.Index == 0:
 		because("it waits until a leader adds it")
 	case t.Learned().DismissedAt > 0:

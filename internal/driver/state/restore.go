@@ -102,7 +102,7 @@ func (o *Owner) AsksForSnapshot(t *part.Turn) bool {
 func (o *Owner) checkPartial(t *part.Turn) {
 	if o.AsksForSnapshot(t) && t.Log().Last() > 0 {
 		t.Fail(fmt.Errorf("raft: the state machine of node %s holds part of a lost snapshot, and its cluster is new: "+
-			"discard its state, %s, and let it join again", t.ID(), proto.DiscardData))
+			"discard its state, %s, then %s", t.ID(), proto.DiscardData, proto.AddAgain))
 	}
 }
 
