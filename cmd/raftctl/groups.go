@@ -98,7 +98,7 @@ func (t *tool) lookAtGroups(ctx context.Context) (look groupsLook, err error) {
 		if f.isSpare(o) {
 			look.spares = append(look.spares, o.Status.ID)
 		} else if t.isUnready(o) {
-			look.problems = append(look.problems, fmt.Sprintf(`%s is not ready (see "raftctl status %[1]s")`, o.Status.ID))
+			look.problems = append(look.problems, fmt.Sprintf(`%s is not ready (see "%s")`, o.Status.ID, suggest("status", []string{string(o.Status.ID)})))
 		}
 	}
 	if err := t.only.checkWithin(slices.Collect(maps.Keys(f.replicas)), "on these hosts"); err != nil {

@@ -50,14 +50,15 @@ var mayImport = map[string]string{
 	"wire":       "crc32c",
 
 	// These are built on the public package.
-	"admin":     "raft backup health hooks pagestyle recovery finding errcode textfile",
-	"raftctl":   "raft backup health placement proto recovery textfile finding errcode",
-	"placement": "raft finding health",
-	"health":    "raft proto quorum finding hooks",
-	"rafttest":  "raft stepped hooks proto sim vfs testenv",
-	"mutants":   "testenv",
-	"fixture":   "raft core proto store wal vfs testenv",
-	"testhosts": "raft vfs",
+	"admin":      "raft backup health hooks pagestyle recovery finding errcode textfile",
+	"raftctl":    "raft backup health placement proto recovery textfile finding errcode suggestion",
+	"placement":  "raft finding health",
+	"health":     "raft proto quorum finding hooks suggestion",
+	"suggestion": "",
+	"rafttest":   "raft stepped hooks proto sim vfs testenv",
+	"mutants":    "testenv",
+	"fixture":    "raft core proto store wal vfs testenv",
+	"testhosts":  "raft vfs",
 }
 
 // usersOfParts may also import the parts of the driver, for their events and results.
