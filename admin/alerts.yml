@@ -75,7 +75,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The state machine of {{ or $labels.exported_node $labels.node }} makes no progress. A goroutine dump shows where it waits."
-          runbook: docs/operations/troubleshooting.md#readyz-fails
+          runbook: docs/operations/troubleshooting.md#a-command-hangs
       - alert: RaftPeerLagging
         expr: raft_peer_lag_entries > 100000
         for: 10m

@@ -54,7 +54,7 @@ func TestHostFromHealthyToDown(t *testing.T) {
 		hosts.Network.Isolate("c")
 		time.Sleep(5 * time.Second)
 		expect(t, h, 200, "GET /readyz")
-		assert.Contains(t, expect(t, h, 200, "GET /summary"), `"degraded","headline":"3 of 3 groups need attention","advice":"Start or reconnect c.`)
+		assert.Contains(t, expect(t, h, 200, "GET /summary"), `"degraded","headline":"3 of 3 groups need attention","advice":"No answer from c:`)
 		assert.Contains(t, expect(t, h, 200, "GET /metrics"), `raft_host_peer_absent{node="a",peer="c"} 1`)
 
 		hosts.Network.Isolate("a")

@@ -16,7 +16,11 @@ type summary struct {
 
 func (h *handler) summarize(ctx context.Context) summary {
 	s := summary{Members: h.node.ClusterStatus(ctx)}
-	s.Report = health.Of(h.node.Status(), s.Members, raft.ReadyOptions{MaxLag: h.options.MaxReadyLag})
+	own := h.node.Status()
+	s.Report = health.Of(own, s.Members, raft.ReadyOptions{MaxLag: h.options.MaxReadyLag}, h.group)
+	if reason := s.Unready[own.ID]; len(s.Members) == 0 && reason != "" { // the page has no card on which to show it
+		s.Advice += " Here " + reason + "."
+	}
 	var ids []raft.NodeID
 	for _, m := range s.Members {
 		ids = append(ids, m.Member.ID)

@@ -48,7 +48,7 @@ func TestSleepingGroupsReportOneCopy(t *testing.T) {
 		assert.Contains(t, expect(t, a, 200, "GET /metrics"), `raft_host_one_copy_groups{node="a"} 2`)
 		for _, prefix := range []string{"GET ", "GET /groups/1"} {
 			assert.Regexp(t, `raft_one_copy_seconds\{node="a"\} 6\d\b`, expect(t, a, 200, prefix+"/metrics"))
-			assert.Regexp(t, `"degraded","headline":"[^"]* has one copy","advice":"Start or reconnect b`, expect(t, a, 200, prefix+"/summary"))
+			assert.Regexp(t, `"degraded","headline":"[^"]* has one copy","advice":"No answer from b`, expect(t, a, 200, prefix+"/summary"))
 		}
 		hosts.Network.Heal()
 		time.Sleep(10 * time.Second)

@@ -36,7 +36,7 @@ func TestFoundBeginsWithAMajorityOfPeers(t *testing.T) {
 		s.run("found a b -yes", exitFailed, "b does not answer.*start")
 		s.startPeer("b")
 		for _, command := range []string{"status", "members"} {
-			s.run(command, exitUnhealthy, `first start needs all of Peers, and waits for c \(.*raftctl found`)
+			s.run(command, exitUnhealthy, `(?s)first start needs all of Peers, and waits for c \(.*raftctl found`)
 		}
 		s.run("found a b", exitFailed, "(?s)second, empty cluster.*not confirmed")
 		s.stdin = "yes\n"

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -62,10 +63,37 @@ func (t *tool) overview(ctx context.Context) (overview, error) {
 		if err != nil {
 			return o, err
 		}
-		o.report = health.Of(n.status, members, n.options)
-		o.members, o.rows = append(o.members, members...), slices.Concat(o.rows, []row{{}}, memberTable(members, o.report))
+		o.report = health.Of(n.status, members, n.options, t.chosenGroup())
+		table := memberTable(members, o.report)
+		if len(members) == 0 {
+			table = waitingTable(cluster)
+		}
+		o.members, o.rows = append(o.members, members...), slices.Concat(o.rows, []row{{}}, table)
 	}
 	return o, nil
+}
+
+// chosenGroup returns nil without -group.
+func (t *tool) chosenGroup() *raft.GroupID {
+	if !t.given["group"] {
+		return nil
+	}
+	return new(raft.GroupID(t.group))
+}
+
+// waitingTable lists nodes that know no members. Together their reasons show which of them differs from the others.
+func waitingTable(nodes []node) []row {
+	rows, details := []row{{"ID", "HANDLER", "STATE"}}, []row{{}}
+	for _, n := range nodes {
+		state := "in no cluster"
+		if n.err != nil {
+			continue
+		} else if health.HasStopped(n.status) {
+			state = "stopped"
+		}
+		rows, details = append(rows, row{n.status.ID, n.host(), state}), append(details, detailRows(n.status.ID, n.status.Reason)...)
+	}
+	return append(rows, details...)
 }
 
 // clusterStatus returns the statuses of all members, as n collects them.
@@ -105,6 +133,8 @@ func memberTable(members []raft.MemberStatus, report health.Report) []row {
 		switch {
 		case health.IsEmpty(m):
 			r = append(r, "no data", "", "", "", "")
+		case errors.Is(m.Err, raft.ErrStopped):
+			r = append(r, "stopped", "", "", "", "")
 		case m.Err != nil:
 			r = append(r, "no answer", "", "", "", "")
 		case health.HasStopped(s):

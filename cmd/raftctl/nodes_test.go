@@ -85,7 +85,7 @@ func TestStoppedAndFrozenNodesAreSkipped(t *testing.T) {
 		require.NoError(t, c.Stop(t.Context()))
 		s.serve(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
 		began := time.Now()
-		require.NotContains(t, s.run("members", exitUnhealthy, "2 of 3 voters are ready. Start or reconnect c"), "recover")
+		require.NotContains(t, s.run("members", exitUnhealthy, "2 of 3 voters are ready. No answer from c"), "recover")
 		require.Less(t, time.Since(began), 3*time.Second)
 		require.NotContains(t, s.run("members -addr pipe:3/raft", exitUnhealthy, "c has stopped"), "recover")
 		s.run("status", 0, "Node +b")

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/admin"
@@ -22,8 +23,10 @@ type rack struct {
 	addresses map[string]string
 	zones     map[string]string
 	options   admin.Options
-	admits    bool         // any host that asks
-	refuses   raft.GroupID // hosts that start from now on cannot open it; 0: none
+	admits    bool // any host that asks
+	logger    *zap.Logger
+	machine   func(id string, group raft.GroupID) raft.StateMachine // for hosts that start from now on; nil: a constantMachine
+	refuses   raft.GroupID                                          // hosts that start from now on cannot open it; 0: none
 
 	moving, mostMoving atomic.Int32 // requests that change members
 }
@@ -53,8 +56,8 @@ func (r *rack) found(group raft.GroupID, ids string) {
 
 func (r *rack) up(ids string) {
 	for id := range strings.SplitSeq(ids, "") {
-		refused := r.refuses
-		config := raft.Config{ID: raft.NodeID(id), Address: id + ":1", Cluster: "rack", DataDir: id, SegmentBytes: 64 << 10}
+		refused, machine := r.refuses, r.machine
+		config := raft.Config{ID: raft.NodeID(id), Address: id + ":1", Cluster: "rack", DataDir: id, SegmentBytes: 64 << 10, Logger: r.logger}
 		if r.admits {
 			config.Admit = func(context.Context, raft.JoinRequest) error { return nil }
 		}
@@ -66,6 +69,9 @@ func (r *rack) up(ids string) {
 				}
 				if config.Witness = strings.Contains(r.witnesses, id); config.Witness {
 					return nil, nil
+				}
+				if machine != nil {
+					return machine(id, group), nil
 				}
 				return constantMachine{}, nil
 			},

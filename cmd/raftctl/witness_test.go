@@ -24,7 +24,7 @@ func TestTablesShowAWitnessAndOneCopy(t *testing.T) {
 		require.NoError(t, b.Stop(t.Context()))
 		time.Sleep(time.Minute)
 		s.run("status a", 0, `One copy +for 1m0s`)
-		s.run("members", exitUnhealthy, `(?s)one copy for 1m\ds, retains from 2.*the state has one copy. Start or reconnect b`)
+		s.run("members", exitUnhealthy, `(?s)one copy for 1m\ds, retains from 2.*the state has one copy. No answer from b`)
 		s.run("remove b", 0, "b is removed")
 		s.run("members", 0, "one copy for")
 	})

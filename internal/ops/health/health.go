@@ -2,6 +2,7 @@
 package health
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -34,20 +35,24 @@ type Report struct {
 	AllServe bool `json:"-"`
 }
 
-// Of returns the report of the node with the status own, given the result of its ClusterStatus.
-func Of(own raft.Status, members []raft.MemberStatus, options raft.ReadyOptions) Report {
-	t := newTally(members, options)
+// Of returns the report of the node with the status own, given the result of its ClusterStatus. group is nil unless the node is a
+// replica on a host.
+func Of(own raft.Status, members []raft.MemberStatus, options raft.ReadyOptions, group *raft.GroupID) Report {
+	t := newTally(members, options, group)
 	r := Report{State: Down, Unready: t.reasons}
 	switch needed := quorum.Majority(t.voters); {
+	case HasStopped(own) && group != nil:
+		r.Headline = fmt.Sprintf("the replica on %s has stopped", own.ID)
+		r.Advice = "The group may be fine: ask another host. " + t.adviceToStart(own.ID)
 	case HasStopped(own):
 		r.Headline = fmt.Sprintf("%s has stopped", own.ID)
-		r.Advice = "The cluster may be fine: ask another member. The log of this node says why it stopped."
+		r.Advice = "The cluster may be fine: ask another member. Here " + FirstLine(own.Reason) + "."
+	case slices.Contains(own.Causes, raft.CauseRepairing): // it calls nobody meanwhile
+		r.Headline, r.Unready = fmt.Sprintf("%s awaits its repair", own.ID), map[raft.NodeID]string{own.ID: own.Reason}
+		r.Advice = "The others may be fine: ask another member. If it lasts, read the reason of this one." + stopNoOther
 	case len(members) == 0:
 		r.Headline = fmt.Sprintf("%s knows no members yet", own.ID)
-		r.Advice = "If the cluster exists, ask another member, or add this node."
-		if _, awaited, isFirst := strings.Cut(own.Reason, "the first start "); isFirst {
-			r.Advice = "The first start " + awaited + ". " + r.Advice
-		}
+		r.Advice, r.Unready = adviceWithoutMembers(own), map[raft.NodeID]string{own.ID: own.Reason}
 	case t.leader.ID == "":
 		r.Headline, r.Advice = t.ofVoters(t.running, "runs", "run")+", and none leads", t.adviceWithoutLeader(own)
 		if t.running < needed {
@@ -62,6 +67,12 @@ func Of(own raft.Status, members []raft.MemberStatus, options raft.ReadyOptions)
 		r.Advice = t.adviceForUnready()
 	default:
 		r = t.withQuorum()
+	}
+	if len(t.byCause[raft.CauseCommandHangs]) > 0 {
+		r.Headline += ", and a command hangs"
+	}
+	if group != nil {
+		r.Headline = fmt.Sprintf("group %d: %s", *group, r.Headline)
 	}
 	return r
 }
@@ -106,74 +117,10 @@ func (t tally) withQuorum() Report {
 	if hasOneCopy {
 		r.Headline += ", and the state has one copy"
 	}
-	if t.ready == 0 || slices.Contains(t.leader.Causes, raft.CauseApplyStalled) || slices.Contains(t.leader.Causes, raft.CauseDiskFull) {
+	if t.ready == 0 || hasAny(t.leader.Causes, raft.CauseApplyStalled, raft.CauseCommandHangs, raft.CauseDiskFull) {
 		r.State = Down
 	}
 	return r
-}
-
-// KeepOneCluster is the advice for nodes that have become two clusters.
-const KeepOneCluster = "Keep one cluster. For each node of the other, " + proto.DiscardData + " and let it join"
-
-const (
-	diskAdvice     = "Writes to the disk hang on %s. Check the disk, and the limit of open files."
-	spaceAdvice    = "There is no disk space for commands on %s. Read the reason, and free space or enlarge the volumes."
-	snapshotAdvice = "Snapshots fail on %s. Read the reason, and check the free disk space and the state machine."
-	stopNoOther    = " Stop no other member meanwhile."
-)
-
-// remedies are for causes that do not pass by themselves, in order of urgency.
-var remedies = []struct {
-	cause  raft.Cause
-	advice string
-}{
-	{raft.CauseDiskStalled, diskAdvice},
-	{raft.CauseDiskFull, spaceAdvice},
-	{raft.CauseSnapshotFailed, snapshotAdvice},
-	{raft.CauseApplyStalled, "Apply does not return on %s. Find out why from a goroutine dump, then restart the process."},
-	{raft.CauseNotAdmitted, "The last request to join has failed on %s. If it lasts, read the reason and check Config.Admit."},
-	{raft.CauseNoLeader, "No leader is known on %s. If it lasts, repair the link to the leader."},
-}
-
-// adviceForUnready says what to do about the members that are not ready, while there is a leader.
-func (t tally) adviceForUnready() string {
-	var advice []string
-	if len(t.diverged) > 0 {
-		advice = append(advice, "The state of "+list(t.diverged)+" differs from the majority's. "+
-			"Find the cause, then "+proto.DiscardData+" and its state, and add it again.")
-	}
-	if len(t.unreachable) > 0 {
-		advice = append(advice, "Start or reconnect "+list(t.unreachable)+".")
-	}
-	for _, id := range t.empty {
-		advice = append(advice, fmt.Sprintf(`Add %s again with "raftctl add", unless it rejoins by itself.`, id))
-	}
-	rest := slices.DeleteFunc(slices.Clone(t.waiting), func(id raft.NodeID) bool { return slices.Contains(t.diverged, id) })
-	for _, remedy := range remedies {
-		lacksCause := func(id raft.NodeID) bool { return !slices.Contains(t.byCause[remedy.cause], id) }
-		if ids := slices.DeleteFunc(slices.Clone(rest), lacksCause); len(ids) > 0 {
-			advice = append(advice, fmt.Sprintf(remedy.advice, list(ids)))
-			rest = slices.DeleteFunc(rest, func(id raft.NodeID) bool { return !lacksCause(id) })
-		}
-	}
-	if len(rest) > 0 {
-		advice = append(advice, "Wait for "+list(rest)+". If it lasts, read the reason.")
-	}
-	return strings.Join(advice, " ")
-}
-
-func (t tally) adviceWithoutLeader(own raft.Status) string {
-	switch stalled := t.byCause[raft.CauseDiskStalled]; {
-	case len(t.byCause[raft.CauseMajorityLost]) > 0:
-		return `A majority of the voters has lost its data. Bring that data back, or see "raftctl help recover".`
-	case t.running < quorum.Majority(t.voters) && len(t.unreachable) > 0:
-		return fmt.Sprintf(`Start or reconnect %s. If only %s is cut off, ask another member. `+
-			`If a majority is lost for good, see "raftctl help recover".`, list(t.unreachable), own.ID)
-	case len(stalled) > 0:
-		return fmt.Sprintf(diskAdvice, list(stalled))
-	default:
-		return "Wait for the election. If it lasts, read the reasons of the voters."
-	}
 }
 
 // followerOfUnreachedLeader returns the status of another member that follows a leader in the latest term,
@@ -187,6 +134,10 @@ func followerOfUnreachedLeader(own raft.Status, members []raft.MemberStatus) raf
 		}
 	}
 	return raft.Status{}
+}
+
+func hasAny(causes []raft.Cause, wanted ...raft.Cause) bool {
+	return slices.ContainsFunc(causes, func(c raft.Cause) bool { return slices.Contains(wanted, c) })
 }
 
 func list(ids []raft.NodeID) string {
@@ -238,7 +189,5 @@ func Witness(s raft.Status) raft.NodeID {
 // IsWitness reports whether the status is that of a witness. A node that waits to be added does not show that.
 func IsWitness(s raft.Status) bool { return s.ID != "" && Witness(s) == s.ID }
 
-// IsEmpty reports whether a member runs without data. It matches the error's text, because JSON loses the type.
-func IsEmpty(m raft.MemberStatus) bool {
-	return m.Err != nil && strings.Contains(m.Err.Error(), string(m.Member.ID)+" has no data")
-}
+// IsEmpty reports whether a member runs without data.
+func IsEmpty(m raft.MemberStatus) bool { return errors.Is(m.Err, raft.ErrNoData) }

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -63,21 +64,25 @@ func OfHost(o raft.HostOverview) Report {
 	case counts[raft.GroupLeaderless] > 0:
 		r.Headline = share(raft.GroupLeaderless, "has", "have") + " no leader"
 	case counts[raft.GroupStopped] > 0:
-		r.Headline, r.Advice = share(raft.GroupStopped, "has", "have")+" stopped on "+string(s.ID), "Read the reasons. Start those replicas again, or remove and delete them."
+		stopped := groupsWhere(o, func(g raft.GroupStatus) bool { return g.State == raft.GroupStopped })
+		r.Headline = fmt.Sprintf("the replica has stopped on %s, in %s", s.ID, nameGroups(stopped))
+		r.Advice = "Read why each has stopped. Remove and delete it, or start it again with " + command("replica start", s.ID, fmt.Sprint(stopped[0]))
 	case counts[raft.GroupUnready] > 0:
 		r.Headline = share(raft.GroupUnready, "is", "are") + " not ready on " + string(s.ID)
 	case counts[raft.GroupDegraded] > 0:
 		r.Headline = share(raft.GroupDegraded, "needs", "need") + " attention"
 	case unready != nil:
-		r.Headline, r.Advice = fmt.Sprintf("%s is not ready", s.ID), "Wait for the check "+FirstLine(unready.Error())+"."
+		r.Headline, r.Advice = fmt.Sprintf("%s is not ready", s.ID), "This check fails: "+FirstLine(unready.Error())+"."
 	default:
 		return Report{State: Healthy, Headline: share(raft.GroupHealthy, "is", "are") + " ready", AllServe: true}
 	}
 	if n := CountCopies(o).OneCopy; n > 0 {
 		r.Headline += fmt.Sprintf(", and the state of %d has one copy", n)
 	}
-	if len(absent) > 0 {
-		r.Advice = "Start or reconnect " + list(absent) + "."
+	if own := adviceForGroups(o); len(absent) > 0 {
+		r.Advice = strings.TrimSpace(own + " " + fmt.Sprintf(silenceAdvice, list(absent)))
+	} else {
+		r.Advice = cmp.Or(own, r.Advice)
 	}
 	if len(absent) > 0 && counts[raft.GroupLeaderless] > 0 {
 		r.Advice += ` If they are lost for good, see "raftctl help recover".`
