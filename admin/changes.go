@@ -6,10 +6,10 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/ops/errcode"
 )
 
 // maxBodyBytes has room for a member with the largest metadata.
@@ -23,12 +23,9 @@ type change func(*http.Request) (object, error)
 
 func (c change) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	clearWriteDeadline(w)
-	if r.Body != nil {
-		r.Body = http.MaxBytesReader(w, r.Body, maxBodyBytes)
-	}
 	result, err := c(r)
 	if err != nil {
-		writeError(w, statusOf(err), rewordForClient(r, err))
+		writeError(w, r, err)
 		return
 	}
 	writeJSON(w, http.StatusOK, result)
@@ -38,23 +35,23 @@ func (c change) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // take over. An empty "to", which raftctl sends, counts as absent.
 func (h *handler) transfer(r *http.Request) (object, error) {
 	const form = "POST /transfer[?to=ID]"
-	query, body, err := parseArguments(r, form, "to")
+	query, err := parseQueryOnly(r, form, "to")
 	if err != nil {
 		return nil, err
 	}
 	to := raft.NodeID(query.Get("to"))
 	for _, m := range h.node.Status().Members {
-		if to == "" && (mentions(query, m.ID) || mentions(body, m.ID)) {
+		if to == "" && mentions(query, m.ID) {
 			return nil, fmt.Errorf("%w: the request names %s, but not as the successor: want %s", errBadRequest, m.ID, form)
 		}
 	}
 	return object{}, h.node.TransferLeadership(r.Context(), to)
 }
 
-// mentions reports whether id is the name or the value of a field. The name may be a string in JSON.
+// mentions reports whether id is the name or the value of a parameter.
 func mentions(fields url.Values, id raft.NodeID) bool {
 	for name, values := range fields {
-		if strings.Trim(name, `"`) == string(id) || slices.Contains(values, string(id)) {
+		if name == string(id) || slices.Contains(values, string(id)) {
 			return true
 		}
 	}
@@ -90,7 +87,7 @@ func (o Options) runAction(r *http.Request) (object, error) {
 			return object{}, action.Do(r.Context(), member)
 		}
 	}
-	return nil, fmt.Errorf("%w: %q", errUnknownAction, name)
+	return nil, errcode.NoEndpoint.Errorf("unknown action: %q", name)
 }
 
 // pause waits for d, or returns the error of ctx.

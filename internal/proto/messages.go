@@ -651,6 +651,8 @@ type ForwardResponse struct {
 	DiskFull bool // with CodeNotAccepted: the error matches ErrDiskFull
 
 	OmitsPayload bool // see ForwardRequest.KeptFrom
+	NeedsForce   bool // with CodeInvalidChange: MemberChange.Force overrides the refusal
+	ForWitness   bool // with CodeInvalidChange: the reason is that a member is a witness
 }
 
 func (m *ForwardResponse) fields(c *codec) {
@@ -665,6 +667,8 @@ func (m *ForwardResponse) fields(c *codec) {
 	c.texts(&m.Wrapped, maxApplyErrors, maxApplyErrorText)
 	c.flag(&m.DiskFull)
 	c.flag(&m.OmitsPayload)
+	c.flag(&m.NeedsForce)
+	c.flag(&m.ForWitness)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].

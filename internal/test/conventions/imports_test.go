@@ -12,19 +12,20 @@ import (
 // mayImport says which packages of this module each package may import, by the last element of their paths.
 // docs/internals/design.md has the picture. Tests may import anything.
 var mayImport = map[string]string{
-	"raft":      "host replica procedure recovery store proto faultnet guard logging meter rpc session vfs wal transport memnet engine overview hooks finding",
+	"raft":      "host replica procedure recovery store proto faultnet guard logging meter rpc session vfs wal transport memnet engine overview hooks finding errcode",
 	"engine":    "logging workpool guard host overview procedure proto recovery replica store scrub vfs wal transport rpc",
 	"transport": "guard proto rpc sockets wire",
 	"memnet":    "proto transport faultnet",
 	"overview":  "host proto reach replica store scrub finding",
 	"host":      "reach route replica pulse store proto budget meter vfs wal wire finding",
 	"hooks":     "proto",
+	"errcode":   "proto",
 	"reach":     "proto",
 	"route":     "proto",
 	"pulse":     "proto",
 	"stepped":   "replica procedure core store proto vfs wal driver hooks",
 	"replica":   "procedure core store proto backup budget guard meter prefetch quarantine route session snapshot vfs wal wire driver finding",
-	"recovery":  "host core store proto backup quarantine snapshot vfs wal crc32c textfile finding",
+	"recovery":  "host core store proto backup quarantine snapshot vfs wal crc32c finding",
 	"procedure": "core proto driver fitness",
 	"driver":    "core raftlog prefetch proto fitness finding",
 	"part":      "core fitness proto reach",
@@ -49,14 +50,15 @@ var mayImport = map[string]string{
 	"wire":       "crc32c",
 
 	// These are built on the public package.
-	"admin":     "raft backup health hooks pagestyle recovery finding",
-	"raftctl":   "raft backup health placement proto recovery textfile finding",
-	"placement": "raft finding health",
-	"health":    "raft proto quorum finding hooks",
-	"rafttest":  "raft stepped hooks proto sim vfs testenv",
-	"mutants":   "testenv",
-	"fixture":   "raft core proto store wal vfs testenv",
-	"testhosts": "raft vfs",
+	"admin":      "raft backup health hooks pagestyle recovery finding errcode textfile",
+	"raftctl":    "raft backup health placement proto recovery textfile finding errcode suggestion",
+	"placement":  "raft finding health",
+	"health":     "raft proto quorum finding hooks suggestion",
+	"suggestion": "",
+	"rafttest":   "raft stepped hooks proto sim vfs testenv",
+	"mutants":    "testenv",
+	"fixture":    "raft core proto store wal vfs testenv",
+	"testhosts":  "raft vfs",
 }
 
 // usersOfParts may also import the parts of the driver, for their events and results.
@@ -98,6 +100,20 @@ func TestPublicModuleImportsNothingInternal(t *testing.T) {
 	for _, s := range sources(t, "fromhashicorp", "examples/pebble_store") {
 		for _, imported := range s.imports() {
 			assert.NotContains(t, imported, "/internal/", s.name)
+		}
+	}
+}
+
+// A program that uses only package raft does not grow by what the tools need.
+func TestLibraryLinksNothingOfTheTools(t *testing.T) {
+	for dirs, i := []string{"."}, 0; i < len(dirs); i++ {
+		for _, s := range sources(t, dirs[i]) {
+			for _, imported := range s.imports() {
+				assert.NotRegexp(t, `^(golang.org/x/text|net/http)\b`, imported, s.name)
+				if dir, isOurs := strings.CutPrefix(imported, modulePath+"/"); isOurs && !slices.Contains(dirs, dir) {
+					dirs = append(dirs, dir)
+				}
+			}
 		}
 	}
 }
