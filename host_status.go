@@ -8,6 +8,7 @@ import (
 	"github.com/raft/raft/internal/host"
 	"github.com/raft/raft/internal/host/overview"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/proto/finding"
 )
 
 // HostStatus is what a host knows about itself at one moment. [Host.Overview] adds the health of each group.
@@ -166,7 +167,7 @@ func (h *Host) Overview(options ReadyOptions) HostOverview {
 		o.Groups[i] = GroupStatus{
 			Group: g.Group, State: GroupState(g.State), Reason: g.Reason, Causes: g.Causes,
 			Leader: g.Leader, Term: g.Term, AppliedIndex: g.AppliedIndex, Asleep: g.Asleep, EntriesPerSecond: g.EntriesPerSecond,
-			ReadsPerSecond: g.ReadsPerSecond, SnapshotBytes: g.SnapshotBytes, LogBytes: g.LogBytes,
+			ReadsPerSecond: g.ReadsPerSecond, SnapshotBytes: g.SnapshotBytes, LogBytes: g.LogBytes, SizeBytes: h.sizeOf(g),
 			Fingerprint: g.Fingerprint, Founding: g.Founding, OtherCluster: clone(g.OtherCluster),
 			Voters: clone(g.Voters), Learners: clone(g.Learners), Changing: g.Changing, Promoting: g.Promoting,
 			Witness: h.witnessOf(g), WitnessBytes: g.WitnessBytes, OneCopySince: g.OneCopySince,
@@ -175,6 +176,14 @@ func (h *Host) Overview(options ReadyOptions) HostOverview {
 		}
 	}
 	return o
+}
+
+// sizeOf returns GroupStatus.SizeBytes. A durable state machine keeps no snapshot, or one of a state that is long gone.
+func (h *Host) sizeOf(g overview.GroupStatus) uint64 {
+	if n, ok := h.Node(g.Group); !ok || n.isDurable || n.config.Witness || g.Findings.Has(finding.Starting|finding.Stopped) {
+		return 0
+	}
+	return g.SnapshotBytes + uint64(max(0, g.LogBytes))
 }
 
 // witnessOf returns GroupStatus.Witness. The members do not tell what a replica is that they lack.
@@ -214,6 +223,10 @@ type GroupStatus struct {
 
 	SnapshotBytes uint64 `json:"snapshot_bytes"`
 	LogBytes      int64  `json:"log_bytes"` // its part of HostStatus.LogBytes
+
+	// SizeBytes is roughly what a copy of the replica takes. It is 0 if the host does not know that: for a
+	// [DurableStateMachine], a witness, and a replica that does not run.
+	SizeBytes uint64 `json:"size_bytes,omitempty"`
 
 	// Witness is the member that is a witness. A witness names its own host even if it is no member.
 	Witness      NodeID    `json:"witness,omitempty"`

@@ -17,6 +17,7 @@ type Node struct {
 	engine    *engine.Node
 	replica   *replica.Replica
 	transport *transport.Transport
+	isDurable bool // its state machine is a DurableStateMachine
 
 	tuning tuning
 }
@@ -45,6 +46,7 @@ func NewNode(config Config, sm StateMachine, transport Transport) (*Node, error)
 // newNode returns a node with a valid config, which is given with its defaults.
 func newNode(given *Config, config Config, sm StateMachine, t *transport.Transport, newEngine engine.NodeMaker) *Node {
 	n := &Node{config: config, transport: t, tuning: tuning{given: given, fields: tunable}}
+	_, n.isDurable = sm.(DurableStateMachine)
 	parts := engine.Parts{Settings: config.engineSettings(), Machine: funcsOf(sm, config.ApplyErrors), Handler: n}
 	parts.Replica = config.replicaSettings(parts.Machine, t.HasStreams())
 	parts.Replica.Procedures.CheckAddress = t.CheckMember

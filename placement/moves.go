@@ -3,6 +3,7 @@ package placement
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"math/bits"
 	"slices"
 
@@ -127,7 +128,7 @@ func (g *group) move(from, to *host, reason string) bool {
 		g.witness = to
 	}
 	if to != nil {
-		m.To, m.Bytes = raft.Member{ID: to.id, Address: to.address}, g.bytes()
+		m.To, m.Bytes = raft.Member{ID: to.id, Address: to.address}, g.view.SizeBytes
 		to.load++
 	}
 	g.moves = append(g.moves, m)
@@ -148,9 +149,10 @@ func (g *group) mayChange() bool {
 	return g.obstacle.Reason == ""
 }
 
-// requireMembers records the obstacle of a group whose members are unknown or disputed, because it may be one that has to change.
-func (g *group) requireMembers() {
-	if g.isSplit() {
+// requireMembers records the obstacle of a group whose members are unknown, disputed or not committed, because it may be one
+// that has to change. A move that is under way counts on both its hosts, so no balance is known either.
+func (p *planner) requireMembers(g *group) {
+	if g.isSplit() || g.view.Changing || p.goal.Balance && g.promoting != nil {
 		g.mayChange()
 	}
 	for _, replica := range g.replicas {
@@ -218,7 +220,8 @@ func (p *planner) spread(g *group) {
 // brings two loads closer, so it ends.
 func (p *planner) balance() {
 	groups := slices.Clone(p.groups)
-	sizeClass := func(g *group) int { return bits.Len64(g.bytes() >> 20) } // coarse, so that writes do not change a plan
+	// The classes are coarse, so that writes do not change a plan. A size that is not known may be any.
+	sizeClass := func(g *group) int { return bits.Len64(cmp.Or(g.view.SizeBytes, math.MaxUint64) >> 20) }
 	slices.SortStableFunc(groups, func(a, b *group) int {
 		return cmp.Or(compareBool(a.hasApplicant(), b.hasApplicant()), cmp.Compare(sizeClass(a), sizeClass(b)))
 	})

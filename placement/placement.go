@@ -1,13 +1,13 @@
-// Package placement plans which replicas move between the hosts of a [raft.Host] cluster. [Plan] is a pure function of what the
-// hosts report, and moves nothing itself. "raftctl retire" and "raftctl rebalance" carry its plans out.
-//
-// A program may do that too. It makes each [Move] by one call on any member of the group. It then plans again, until no move is left.
+// Package placement moves replicas between the hosts of a [raft.Host] cluster. [Plan] is a pure function of what the
+// hosts report. An [Executor] carries plans out, for "raftctl retire" and "raftctl rebalance" as for a program.
 //
 // A new replica gets the entries that its leader keeps for [raft.Node.RetainLog], if its host has the space. No plan counts
 // them, so check RetentionLost in its status before you move the next replica of such a group.
 package placement
 
 import (
+	"slices"
+
 	"github.com/raft/raft"
 )
 
@@ -24,6 +24,9 @@ type Goal struct {
 	Balance bool
 }
 
+// Deletes reports whether [Executor.Run] looks after a leftover: any for Balance, and otherwise those of the hosts that retire.
+func (g Goal) Deletes(l Leftover) bool { return g.Balance || slices.Contains(g.Retire, l.Host) }
+
 // Move is one change of a group's members. The moves of one group must be made in their order.
 type Move struct {
 	Group raft.GroupID `json:"group"`
@@ -32,7 +35,7 @@ type Move struct {
 	From raft.NodeID `json:"from,omitempty"`
 	To   raft.Member `json:"to,omitzero"`
 
-	Bytes  uint64 `json:"bytes"` // roughly what To has to receive
+	Bytes  uint64 `json:"bytes,omitempty"` // what To has to receive, see GroupStatus.SizeBytes; 0 if that is not known
 	Reason string `json:"reason"`
 }
 
@@ -70,19 +73,20 @@ type Result struct {
 // counts as down. Equal arguments lead to equal plans.
 //
 // A plan has few moves. A replica moves only if its host retires, its zone has the majority of the group, or its host has two
-// replicas more than another one. Small groups move first. A host without a zone is a zone of its own. A draining host
+// replicas more than another one. Groups known to be small move first. A host without a zone is a zone of its own. A draining host
 // gets no replica. A group changes only while it has a leader, and not if one more failure would then stop it.
 //
 // A witness never moves. If its host retires, it is removed, provided that enough voters are left. A host that has only witnesses
 // takes no other member's place. It becomes a further voter only of a group that has no witness, if no other host can.
-func Plan(hosts []raft.HostOverview, goal Goal) Result {
-	p := newPlanner(hosts, goal)
+func Plan(hosts []raft.HostOverview, goal Goal) Result { return newPlanner(hosts, goal).plan() }
+
+func (p *planner) plan() Result {
 	for _, g := range p.groups {
-		g.requireMembers()
+		p.requireMembers(g)
 		p.retire(g)
 		p.grow(g)
 	}
-	if goal.Balance {
+	if p.goal.Balance {
 		for _, g := range p.groups {
 			p.spread(g)
 		}

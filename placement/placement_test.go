@@ -209,3 +209,10 @@ func TestHostsAreNotBalancedWhileAMemberHasNoReplica(t *testing.T) {
 	hosts[2].Groups = nil
 	require.Contains(t, reasons(placement.Plan(hosts, placement.Goal{Balance: true}).Obstacles), "its member c has no replica")
 }
+
+func TestGroupOfUnknownSizeMovesAfterALargeOne(t *testing.T) {
+	hosts := world{up: "ab", groups: []string{"a", "a"}}.overviews()
+	hosts[0].Groups[1].SizeBytes = 1 << 30
+	moves := placement.Plan(hosts, placement.Goal{Balance: true}).Moves
+	require.Equal(t, []placement.Move{{Group: 1, From: "a", To: raft.Member{ID: "b", Address: "b:1"}, Bytes: 1 << 30, Reason: moves[0].Reason}}, moves)
+}

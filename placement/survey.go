@@ -53,7 +53,15 @@ func (g *group) hasApplicant() bool {
 	return false
 }
 
-func (g *group) bytes() uint64 { return g.view.SnapshotBytes + uint64(max(0, g.view.LogBytes)) }
+// holders returns the hosts that report a replica, sorted.
+func (g *group) holders() []*host { return slices.SortedFunc(maps.Keys(g.replicas), byID) }
+
+// isSettled reports whether the leader has reported the members, and nothing puts them in doubt.
+func (g *group) isSettled() bool { return g.isLeaders && g.blocked.Reason == "" }
+
+func isMember(view *raft.GroupStatus, id raft.NodeID) bool {
+	return slices.Contains(view.Voters, id) || slices.Contains(view.Learners, id)
+}
 
 // planner is one call of Plan.
 type planner struct {
@@ -100,7 +108,7 @@ func (p *planner) host(id raft.NodeID) *host {
 
 // survey takes the members of a group from the replica that knows most.
 func (p *planner) survey(g *group) {
-	holders := slices.SortedFunc(maps.Keys(g.replicas), byID)
+	holders := g.holders()
 	best := slices.MaxFunc(holders, func(a, b *host) int {
 		x, y := g.replicas[a], g.replicas[b]
 		return cmp.Or(compareBool(len(x.Voters) > 0, len(y.Voters) > 0), compareBool(x.Leader != "", y.Leader != ""), cmp.Compare(x.Term, y.Term),
@@ -201,20 +209,18 @@ func (p *planner) result() Result {
 		} else if zone := crowdedZone(g.voters); zone != "" && (p.goal.Balance || len(g.moves) > 0) {
 			r.Risks = append(r.Risks, Finding{Group: g.id, Reason: fmt.Sprintf("the zone %q keeps its majority, because no host elsewhere can take a replica", zone)})
 		}
-		r.Leftovers = append(r.Leftovers, g.leftovers()...)
+		if g.isSettled() {
+			r.Leftovers = append(r.Leftovers, g.leftovers()...)
+		}
 	}
 	return r
 }
 
 // leftovers omits the replicas that wait to be added.
 func (g *group) leftovers() (found []Leftover) {
-	if !g.isLeaders || g.blocked.Reason != "" {
-		return nil
-	}
-	for _, h := range slices.SortedFunc(maps.Keys(g.replicas), byID) {
+	for _, h := range g.holders() {
 		r := g.replicas[h]
-		wasMember := slices.Contains(g.view.Voters, h.id) || slices.Contains(g.view.Learners, h.id)
-		if !wasMember && !g.has(h) && (r.State != raft.GroupJoining || r.AppliedIndex > 0) {
+		if !isMember(g.view, h.id) && !g.has(h) && (r.State != raft.GroupJoining || r.AppliedIndex > 0) {
 			found = append(found, Leftover{g.id, h.id, r.State == raft.GroupRemoved})
 		}
 	}

@@ -141,13 +141,6 @@ func (f fleet) membersOf(group raft.GroupID) (nodes []node) {
 	return nodes
 }
 
-// dataMembersOf is membersOf without the witness.
-func (f fleet) dataMembersOf(group raft.GroupID) []node {
-	isWitness := func(r replica) bool { return r.Witness == r.host }
-	f.replicas = map[raft.GroupID][]replica{group: slices.DeleteFunc(slices.Clone(f.replicas[group]), isWitness)}
-	return f.membersOf(group)
-}
-
 // forGroup returns a tool that has found the members of a group, as if it had been given -group. It prints nothing.
 func (t *tool) forGroup(ctx context.Context, f fleet, group raft.GroupID) (*tool, error) {
 	one := *t

@@ -6,14 +6,12 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/raft/raft"
 	"github.com/raft/raft/placement"
 )
 
 // describePlan sums the moves up by their hosts. -o json has each one.
 func (m *mover) describePlan() (rows []row) {
 	var moves findings
-	var bytes uint64
 	before := maps.Clone(m.plan.Replicas)
 	for _, move := range m.plan.Moves {
 		action := fmt.Sprintf("move from %s to %s", move.From, move.To.ID)
@@ -25,10 +23,11 @@ func (m *mover) describePlan() (rows []row) {
 		moves.add(move.Group, action+", because "+move.Reason)
 		before[move.From]++
 		before[move.To.ID]--
-		bytes += move.Bytes
 	}
-	for _, l := range m.leftovers() {
-		moves.add(l.Group, fmt.Sprintf("delete the removed replica on %s", l.Host))
+	for _, l := range m.plan.Leftovers {
+		if m.goal.Deletes(l) {
+			moves.add(l.Group, fmt.Sprintf("delete the removed replica on %s", l.Host))
+		}
 	}
 	rows = append(rows, row{"HOST", "REPLICAS", "AFTERWARDS"})
 	for _, id := range slices.Sorted(maps.Keys(m.plan.Replicas)) {
@@ -37,7 +36,26 @@ func (m *mover) describePlan() (rows []row) {
 	for _, line := range slices.Concat(moves.lines(), labelled("Cannot move ", m.plan.Obstacles), labelled("Risk for ", m.plan.Risks)) {
 		rows = append(rows, row{line + "."})
 	}
-	return append(rows, row{fmt.Sprintf("Plan: %s, with about %s to copy. An old replica is deleted once its group has removed it.", count(len(m.plan.Moves), "move"), describeBytes(bytes))})
+	return append(rows, row{fmt.Sprintf("Plan: %s, with %s to copy. An old replica is deleted once its group has removed it.", count(len(m.plan.Moves), "move"), describeCopies(m.plan.Moves))})
+}
+
+// describeCopies says how much the moves copy, as far as the hosts know.
+func describeCopies(moves []placement.Move) string {
+	var bytes uint64
+	unknown := 0
+	for _, move := range moves {
+		if bytes += move.Bytes; move.Bytes == 0 && move.To.ID != "" {
+			unknown++
+		}
+	}
+	switch {
+	case unknown == 0:
+		return "about " + describeBytes(bytes)
+	case bytes == 0:
+		return count(unknown, "state") + " of unknown size"
+	default:
+		return fmt.Sprintf("about %s and %s of unknown size", describeBytes(bytes), count(unknown, "state"))
+	}
 }
 
 func labelled(label string, found []placement.Finding) (lines []string) {
@@ -51,26 +69,36 @@ func labelled(label string, found []placement.Finding) (lines []string) {
 	return lines
 }
 
-// report prints the outcome. It returns an error if the goal is not reached.
-func (m *mover) report() error {
+func describeFailures(label string, failures []placement.Failure) []string {
+	var found []placement.Finding
+	for _, f := range failures {
+		found = append(found, placement.Finding{Group: f.Group, Reason: f.Err.Error()})
+	}
+	return labelled(label, found)
+}
+
+// report prints the outcome. It returns an error unless the goal is reached.
+func (m *mover) report(o placement.Outcome, isReached bool) error {
 	var kept findings
-	for _, l := range m.leftovers() {
-		kept.add(l.Group, fmt.Sprintf(`%s is no member, and keeps a replica that has not confirmed that: see "raftctl help replica delete"`, l.Host))
-	}
-	for _, line := range slices.Concat(kept.lines(), labelled("", m.plan.Risks)) {
-		m.warnf("%s.", line)
-	}
-	for _, id := range slices.Sorted(maps.Keys(m.openedWitnesses)) {
-		m.warnf("%s has opened witnesses where data replicas were to go, so those moves were refused.", id)
-	}
-	problems := labelled("Cannot move ", m.plan.Obstacles)
-	if len(m.plan.Moves) > 0 {
-		for _, line := range m.failures.lines() {
-			problems = append(problems, "Failed to move "+line)
+	for _, l := range o.Left.Leftovers {
+		if !l.IsRemoved {
+			kept.add(l.Group, fmt.Sprintf(`%s is no member, and keeps a replica that has not confirmed that: see "raftctl help replica delete"`, l.Host))
+		} else if !slices.ContainsFunc(o.FailedDeletions, func(f placement.Failure) bool { return f.Group == l.Group }) {
+			kept.add(l.Group, fmt.Sprintf("%s keeps a removed replica, because no leader has confirmed the removal", l.Host))
 		}
 	}
-	if hidden := m.unseen(); !m.goal.Balance && len(hidden) > 0 {
-		problems = append(problems, fmt.Sprintf("Cannot see the groups that only the hosts %v have: start them, and give them to -addr", hidden))
+	warnings := slices.Concat(kept.lines(), labelled("", o.Left.Risks))
+	problems := slices.Concat(labelled("Cannot move ", o.Left.Obstacles), describeFailures("Failed to delete ", o.FailedDeletions))
+	if len(o.Left.Moves) > 0 {
+		problems = append(problems, describeFailures("Failed to move ", o.FailedMoves)...)
+	} else {
+		warnings = append(warnings, describeFailures("gave up a move of ", o.FailedMoves)...)
+	}
+	if len(o.Unseen) > 0 {
+		problems = append(problems, fmt.Sprintf("Cannot see the groups that only the hosts %v have: start them, and give them to -addr", o.Unseen))
+	}
+	for _, line := range warnings {
+		m.warnf("%s.", line)
 	}
 	var rows []row
 	for _, line := range problems {
@@ -79,21 +107,11 @@ func (m *mover) report() error {
 	var failure error
 	verdict := "The hosts are balanced."
 	switch {
-	case len(problems) > 0:
+	case !isReached:
 		verdict, failure = "The rest is left.", failf(exitFailed, "not all groups could move: mend the causes, and repeat the command")
 	case !m.goal.Balance:
 		verdict = fmt.Sprintf("No group has %s as a member.", joinIDs(m.goal.Retire))
 	}
-	outcome := object{"moved": m.moved, "deleted": m.deleted, "done": failure == nil, "problems": append([]string{}, problems...), "left": m.plan}
-	return cmp.Or(m.print(outcome, append(rows, row{fmt.Sprintf("Made %s, and deleted %s. %s", count(m.moved, "move"), count(m.deleted, "removed replica"), verdict)})...), failure)
-}
-
-// unseen returns the hosts that do not answer, if they may have a whole group of which a retiring one is a member.
-func (m *mover) unseen() []raft.NodeID {
-	others := slices.DeleteFunc(m.fleet.absent(), m.retires)
-	silent := slices.DeleteFunc(slices.Clone(m.goal.Retire), func(id raft.NodeID) bool { _, answers := m.fleet.nodes[id]; return answers })
-	if len(silent) == 0 || len(others) == 0 || !m.fleet.mayHideGroup(len(silent)+len(others)) {
-		return nil
-	}
-	return append(others, silent...)
+	outcome := object{"moved": o.Moved, "deleted": o.Deleted, "done": isReached, "problems": append([]string{}, problems...), "left": o.Left}
+	return cmp.Or(m.print(outcome, append(rows, row{fmt.Sprintf("Made %s, and deleted %s. %s", count(o.Moved, "move"), count(o.Deleted, "removed replica"), verdict)})...), failure)
 }

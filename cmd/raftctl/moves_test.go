@@ -1,18 +1,22 @@
 package main
 
 import (
+	"context"
+	"errors"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/raft/raft"
 	"github.com/raft/raft/admin"
+	"github.com/raft/raft/internal/test/testhosts"
 )
 
 func TestRebalanceAndRetireShowTheirPlansAndBoundTheMoves(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
 		r := newRack(s, "abcd", 8)
-		s.run("rebalance -dry-run", 0, `d +0 +6\n(?s).*Plan: 6 moves`)
+		s.run("rebalance -dry-run", 0, `d +0 +6\n(?s).*Plan: 6 moves, with about [\d.]+ KiB to copy`)
 		s.run("rebalance -dry-run -o json", 0, `^{"moves":\[{"group":1,"from":"c","to":{"id":"d"`)
 		s.run("rebalance", exitFailed, "(?s)Plan: 6 moves.*not confirmed")
 		require.Equal(t, []int{8, 8, 8, 0}, r.replicas("abcd"))
@@ -89,6 +93,26 @@ func TestMovesEndAtAHandlerThatIsReadOnly(t *testing.T) {
 		for _, line := range []string{"rebalance -yes", "retire a -yes"} {
 			s.run(line, exitFailed, "read-only.*AllowChanges")
 		}
+	})
+}
+
+func TestPlanAnnouncesNoSizeForADurableState(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		for _, host := range testhosts.StartMoves(t, raft.Config{}, 2).ByID {
+			s.serve(admin.HostHandler(host, admin.Options{}).ServeHTTP)
+		}
+		s.run("retire a -dry-run", 0, "Plan: 2 moves, with 2 states of unknown size to copy")
+	})
+}
+
+func TestRetireFailsIfAnOldReplicaCannotBeDeleted(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		r := newRack(s, "abc", 2)
+		r.down("c")
+		r.options.Delete = func(context.Context, raft.GroupID) error { return errors.New("the database is locked") }
+		r.up("cd")
+		s.run("groups -wait", 0, "2 healthy")
+		s.run("retire c -yes", exitFailed, `Failed to delete 2 groups \(1-2\): on c: .*the database is locked`)
 	})
 }
 

@@ -112,7 +112,7 @@ func TestMovesKeepTheKindOfEachReplica(t *testing.T) {
 		r.down("bc")
 
 		r.up("w")
-		s.run("retire d -yes", exitFailed, "(?s)w has opened witnesses.*no other host can take its replica")
+		s.run("retire d -yes", exitFailed, "(?s)w is a witness, and cannot replace d.*no other host can take its replica")
 		time.Sleep(5 * time.Second)
 		s.run("undrain d", 0, "d may lead")
 		s.run("rebalance -yes", 0, "Made 0 moves, and deleted 2 removed replicas")

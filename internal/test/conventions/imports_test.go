@@ -51,7 +51,7 @@ var mayImport = map[string]string{
 	// These are built on the public package.
 	"admin":     "raft backup health hooks pagestyle recovery finding",
 	"raftctl":   "raft backup health placement proto recovery textfile finding",
-	"placement": "raft finding health",
+	"placement": "raft finding health recovery",
 	"health":    "raft proto quorum finding hooks",
 	"rafttest":  "raft stepped hooks proto sim vfs testenv",
 	"mutants":   "testenv",
