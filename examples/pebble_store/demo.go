@@ -9,11 +9,13 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/examples/access"
+	"github.com/raft/raft/placement"
 )
 
 const (
@@ -55,7 +57,7 @@ func runDemo(ctx context.Context, parent string, rules access.Rules, out io.Writ
 			return err
 		}
 	}
-	for _, step := range []func(context.Context) error{d.createGroups, d.fill, d.moveUnderLoad, d.compare, d.deleteOldReplica} {
+	for _, step := range []func(context.Context) error{d.createGroups, d.fill, d.moveUnderLoad, d.compare, d.countOldKeys} {
 		if err := step(ctx); err != nil {
 			return err
 		}
@@ -116,8 +118,7 @@ func (d *demo) fill(ctx context.Context) error {
 
 // moveUnderLoad increments a counter during the move, and reads it from the new replica.
 func (d *demo) moveUnderLoad(ctx context.Context) error {
-	from, to := d.members[0], d.members[3]
-	fmt.Fprintf(d.out, "Move the replica of group %d from %s to %s, while a client increments a counter.\n", movedGroup, from.ID, to.ID)
+	fmt.Fprintf(d.out, "Move the replica of group %d from host1 to host4, while a client increments a counter.\n", movedGroup)
 	var (
 		workers           sync.WaitGroup
 		increments        int
@@ -133,13 +134,33 @@ func (d *demo) moveUnderLoad(ctx context.Context) error {
 		})
 	})
 	workers.Go(func() { every(250*time.Millisecond, moved, d.showProgress) })
-	errMove = d.servers[1].move(ctx, movedGroup, from.ID, to)
+	errMove = d.retire(ctx, "host1")
 	close(moved)
 	workers.Wait()
 	if err := errors.Join(errMove, errWrite); err != nil {
 		return err
 	}
 	return d.checkCounter(ctx, increments)
+}
+
+// retire moves the replicas that the survey shows off a host, and deletes them there.
+func (d *demo) retire(ctx context.Context, id raft.NodeID) error {
+	hosts := map[raft.NodeID]placement.Host{}
+	for i, s := range d.servers {
+		hosts[d.members[i].ID] = placement.Local{Host: s.host, Delete: s.deleteReplica}
+	}
+	_, err := placement.Executor{Hosts: hosts}.Run(ctx, placement.Goal{Retire: []raft.NodeID{id}}, d.survey)
+	return err
+}
+
+// survey returns the overviews of all hosts. It leaves out the groups that are to stay.
+func (d *demo) survey(context.Context) (all []raft.HostOverview, _ error) {
+	for _, s := range d.servers {
+		o := s.host.Overview(raft.ReadyOptions{})
+		o.Groups = slices.DeleteFunc(o.Groups, func(g raft.GroupStatus) bool { return g.Group != movedGroup })
+		all = append(all, o)
+	}
+	return all, nil
 }
 
 // every calls f at once, and again after each pause until done is closed.
@@ -198,12 +219,9 @@ func (d *demo) compare(ctx context.Context) error {
 	return nil
 }
 
-func (d *demo) deleteOldReplica(ctx context.Context) error {
-	fmt.Fprintf(d.out, "Delete the replica of group %d on host1.\n", movedGroup)
+func (d *demo) countOldKeys(context.Context) error {
+	fmt.Fprintf(d.out, "The move has deleted the replica of group %d on host1.\n", movedGroup)
 	old := d.servers[0]
-	if err := old.deleteReplica(ctx, movedGroup); err != nil {
-		return err
-	}
 	for group := raft.GroupID(1); group <= demoGroups; group++ {
 		count := 0
 		lower, upper := dataRange(group)

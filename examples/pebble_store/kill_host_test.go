@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/placement"
 )
 
 // hostDirVariable makes the test binary run as a host, whose ID is the name of the directory.
@@ -119,7 +120,10 @@ func (h Host) Get(r Request, reply *Reply) (err error) {
 func (h Host) Move(r Request, _ *Reply) error {
 	ctx, cancel := r.context()
 	defer cancel()
-	return h.s.move(ctx, r.Group, r.From, r.To)
+	if isMade, err := (placement.Local{Host: h.s.host}).Move(ctx, placement.Move{Group: r.Group, From: r.From, To: r.To}); isMade || err != nil {
+		return err
+	}
+	return raft.ErrOutcomeUnknown
 }
 
 func (h Host) Delete(r Request, _ *Reply) error {

@@ -6,15 +6,14 @@ import (
 	"fmt"
 	"hash/crc32"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/placement"
 )
 
-// Each host asks all others for their overviews, and so gets the same plan from package placement. It makes only the moves of
-// the groups that fall to it. So there is no coordinator, and "raftctl rebalance" would make the same moves.
+// Each host asks all others for their overviews, and so gets the same plan from package placement. Its executor reaches only
+// this host, and makes the moves that fall to it. So there is no coordinator, and "raftctl rebalance" would make the same moves.
 
 const (
 	defaultGroups = 64 // numbered from 1
@@ -25,7 +24,6 @@ const (
 
 	placeInterval = 500 * time.Millisecond
 	idleInterval  = 10 * time.Second // while all groups are in their places, and the roster stays the same
-	moveTimeout   = time.Minute
 	parallelMoves = 8
 )
 
@@ -76,9 +74,15 @@ func (s *server) placeOnce(ctx context.Context, roster []raft.Member) error {
 	}
 	plan := placement.Plan(hosts, goal)
 	isFinal := !isChanging && len(plan.Moves) == 0 && !slices.ContainsFunc(plan.Obstacles, func(f placement.Finding) bool { return f.Passes })
-	s.deleteUnwanted(ctx, hosts, isFinal)
-	if !isChanging { // otherwise other hosts are in the middle of their part of an earlier plan
-		s.makeMoves(ctx, roster, plan.Moves)
+	if isFinal {
+		s.undoCreations(ctx, hosts)
+	} else if isChanging { // other hosts are in the middle of their part of an earlier plan
+		plan.Moves = nil
+	}
+	here := placement.Local{Host: s.host, Delete: s.deleteReplica}
+	executor := placement.Executor{Hosts: map[raft.NodeID]placement.Host{s.id: here}, Parallel: parallelMoves}
+	for _, failure := range executor.Round(ctx, hosts, plan) {
+		s.log.Debug("leave a move or a deletion", "group", failure.Group, "because", failure.Err)
 	}
 	if !isFinal || len(plan.Leftovers) > 0 {
 		return errUnsettled
@@ -105,90 +109,44 @@ func (s *server) overviews(ctx context.Context, roster []raft.Member) ([]raft.Ho
 	return hosts, nil
 }
 
-// makeMoves makes the first move of each group that falls to this host.
-func (s *server) makeMoves(ctx context.Context, roster []raft.Member, moves []placement.Move) {
-	moves = slices.CompactFunc(slices.Clone(moves), func(a, b placement.Move) bool { return a.Group == b.Group })
-	places := make(chan struct{}, parallelMoves)
-	var moving sync.WaitGroup
-	defer moving.Wait()
-	for _, move := range moves {
-		node, ok := s.host.Node(move.Group)
-		if !ok || moverOf(move, node.Status().Members, roster) != s.id {
-			continue
-		}
-		places <- struct{}{}
-		moving.Go(func() {
-			if err := makeMove(ctx, node, move); err != nil {
-				s.log.Debug("postpone a move", "group", move.Group, "because", err)
-			}
-			<-places
-		})
-	}
-}
-
-// moverOf returns the member that makes a move. Any will do, if all hosts choose the same.
-func moverOf(move placement.Move, members, roster []raft.Member) raft.NodeID {
-	members = slices.DeleteFunc(members, func(m raft.Member) bool { return m.Role != raft.Voter || !isIn(roster)(m.ID) })
-	if len(members) == 0 {
-		return ""
-	}
-	return members[int(move.Group)%len(members)].ID
-}
-
-func makeMove(ctx context.Context, node *raft.Node, move placement.Move) error {
-	ctx, cancel := context.WithTimeout(ctx, moveTimeout)
-	defer cancel()
-	switch {
-	case move.To.ID == "":
-		return node.RemoveMember(ctx, move.From)
-	case move.From == "":
-		move.To.Role = raft.Voter
-		return node.EnsureMember(ctx, move.To)
-	default:
-		return node.ReplaceMember(ctx, move.From, move.To)
-	}
-}
-
-// deleteUnwanted deletes the replicas here that the leaders of their groups do not have as members. One that was never a
-// member stays until the places are final, because a leader that is adding it would wait for it in vain.
-func (s *server) deleteUnwanted(ctx context.Context, hosts []raft.HostOverview, isFinal bool) {
-	for _, o := range hosts {
-		for _, g := range o.Groups {
-			node, ok := s.host.Node(g.Group)
-			if !ok || g.Leader != o.Status.ID || g.Changing || slices.Contains(g.Voters, s.id) || slices.Contains(g.Learners, s.id) {
-				continue
-			}
-			if !isFinal && !errors.Is(node.Err(), raft.ErrRemoved) {
-				continue
-			}
-			if err := s.deleteIfUnused(ctx, g.Group, node); err != nil {
-				s.log.Debug("postpone a deletion", "group", g.Group, "because", err)
-			}
-		}
-	}
-}
-
-// deleteIfUnused deletes a replica that knows of its removal, or that createGroups has begun in vain. The group may be adding
-// this host by now, so it looks at that one again once it has stopped.
-func (s *server) deleteIfUnused(ctx context.Context, group raft.GroupID, node *raft.Node) error {
-	if !errors.Is(node.Err(), raft.ErrRemoved) {
-		if status := node.Status(); status.LastIndex > 0 || !slices.Contains(status.Causes, raft.CauseNotAdmitted) {
-			return nil
-		}
-		if err := node.Stop(ctx); err != nil {
-			return err
-		}
-		if node.Status().LastIndex > 0 {
-			_, err := s.host.Create(ctx, group, nil)
-			return err
-		}
-	}
+// deleteReplica also frees the values.
+func (s *server) deleteReplica(ctx context.Context, group raft.GroupID) error {
 	state := s.shards[group].Load()
 	err := s.host.Delete(ctx, group)
 	if err == nil {
 		s.shards[group].CompareAndSwap(state, nil)
 	}
 	return err
+}
+
+// undoCreations deletes the empty replicas that createGroups has begun on a wiped founder, in groups that have left it.
+func (s *server) undoCreations(ctx context.Context, hosts []raft.HostOverview) {
+	for _, o := range hosts {
+		for _, g := range o.Groups {
+			node, ok := s.host.Node(g.Group)
+			if !ok || g.Leader != o.Status.ID || slices.Contains(g.Voters, s.id) || slices.Contains(g.Learners, s.id) {
+				continue
+			}
+			if err := s.deleteIfEmpty(ctx, g.Group, node); err != nil {
+				s.log.Debug("postpone a deletion", "group", g.Group, "because", err)
+			}
+		}
+	}
+}
+
+// deleteIfEmpty looks at the replica again once it has stopped, because its group may be adding this host by now.
+func (s *server) deleteIfEmpty(ctx context.Context, group raft.GroupID, node *raft.Node) error {
+	if status := node.Status(); status.LastIndex > 0 || !slices.Contains(status.Causes, raft.CauseNotAdmitted) {
+		return nil
+	}
+	if err := node.Stop(ctx); err != nil {
+		return err
+	}
+	if node.Status().LastIndex > 0 {
+		_, err := s.host.Create(ctx, group, nil)
+		return err
+	}
+	return s.deleteReplica(ctx, group)
 }
 
 // pause waits for d, and reports false if ctx ends first.
