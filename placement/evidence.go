@@ -41,11 +41,12 @@ func (p *planner) awaitsTransfer(f Finding) bool {
 }
 
 // deletions returns the replicas that the goal is to delete, and those of them whose removal both they and their leader confirm.
+// A group whose leader was replaced has none for a moment.
 func (p *planner) deletions() (all, proven []Leftover) {
 	all = []Leftover{}
 	for _, g := range p.groups {
 		for _, l := range g.leftovers() {
-			if p.goal.Deletes(l) && (l.IsRemoved || g.isSettled()) {
+			if p.goal.Deletes(l) && (l.IsRemoved || len(g.view.Voters) > 0 && !g.isSplit()) {
 				all = append(all, l)
 			}
 			if p.goal.Deletes(l) && l.IsRemoved && g.isSettled() {

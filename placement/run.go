@@ -26,8 +26,8 @@ var errUnconfirmed = errors.New("a host has reported it as done, and no overview
 type Outcome struct {
 	Moved, Deleted int
 
-	// Left is the last plan. Its Leftovers are the replicas that are kept although the goal deletes them, including removed ones
-	// for which no leader vouches.
+	// Left is the last plan. Its Leftovers are the replicas that are kept although the goal deletes them, including those for
+	// whose removal no leader vouches.
 	Left Result
 
 	// FailedMoves and FailedDeletions have the last error of each, sorted by group. Another move may have taken a failed one's place.
