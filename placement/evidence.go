@@ -2,6 +2,7 @@ package placement
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 
 	"github.com/raft/raft"
@@ -16,45 +17,55 @@ func (p *planner) group(id raft.GroupID) *group {
 	return nil
 }
 
-// shows reports whether a group has committed a move. A stopped replica does not tell what is committed.
-func (p *planner) shows(c change) bool {
-	g := p.group(c.group)
-	if g == nil || g.view.State == raft.GroupStopped || g.view.Changing || isMember(g.view, c.from) {
+var errUnconfirmed = errors.New("a host has reported it as done, and no overview shows that")
+
+// confirm takes the changes that are done out of open, and counts them. Those that stay have an error.
+func (p *planner) confirm(open map[change]error) (done int) {
+	for c, answer := range open {
+		g, h := p.group(c.group), p.byID[c.from]
+		switch isSeen := c.isDeletion && h != nil && h.isUp; {
+		case isSeen && (g == nil || g.replicas[h] == nil), !c.isDeletion && g != nil && g.hasCommitted(c):
+			done++
+			delete(open, c)
+		case isSeen && g.replicas[h].State != raft.GroupRemoved: // its group is adding it again
+			delete(open, c)
+		default:
+			open[c] = cmp.Or(answer, errUnconfirmed)
+		}
+	}
+	return done
+}
+
+// hasCommitted does not ask a stopped replica, which does not tell what is committed.
+func (g *group) hasCommitted(c change) bool {
+	if g.view.State == raft.GroupStopped || g.view.Changing || isMember(g.view, c.from) {
 		return false
 	}
 	return c.to == "" || slices.Contains(g.view.Voters, c.to) || c.from != "" && isMember(g.view, c.to) && g.view.Promoting != c.to
 }
 
-// stateOf returns the state of a leftover, or "" if its host runs without it.
-func (p *planner) stateOf(l Leftover) (state raft.GroupState, isKnown bool) {
-	h, g := p.byID[l.Host], p.group(l.Group)
-	if g != nil && g.replicas[h] != nil {
-		state = g.replicas[h].State
-	}
-	return state, h != nil && h.isUp
+// awaitsTransfer reports whether a group is sending a snapshot, for which the plan waits.
+func (p *planner) awaitsTransfer() bool {
+	return slices.ContainsFunc(p.groups, func(g *group) bool {
+		return g.obstacle.Passes && slices.ContainsFunc(g.holders(), func(h *host) bool { return len(g.replicas[h].Transfers) > 0 })
+	})
 }
 
-// awaitsTransfer reports whether an obstacle passes, and its group is sending a snapshot.
-func (p *planner) awaitsTransfer(f Finding) bool {
-	g := p.group(f.Group)
-	return f.Passes && slices.ContainsFunc(g.holders(), func(h *host) bool { return len(g.replicas[h].Transfers) > 0 })
-}
-
-// deletions returns the replicas that the goal is to delete, and those of them whose removal both they and their leader confirm.
-// A group whose leader was replaced has none for a moment.
-func (p *planner) deletions() (all, proven []Leftover) {
+// unwanted returns the replicas that the goal deletes, and those of them for whose removal a leader vouches. A group whose
+// leader was replaced has none for a moment.
+func (p *planner) unwanted() (all, vouchedFor []Leftover) {
 	all = []Leftover{}
 	for _, g := range p.groups {
 		for _, l := range g.leftovers() {
 			if p.goal.Deletes(l) && (l.IsRemoved || len(g.view.Voters) > 0 && !g.isSplit()) {
 				all = append(all, l)
 			}
-			if p.goal.Deletes(l) && l.IsRemoved && g.isSettled() {
-				proven = append(proven, l)
+			if p.goal.Deletes(l) && g.isSettled() {
+				vouchedFor = append(vouchedFor, l)
 			}
 		}
 	}
-	return all, proven
+	return all, vouchedFor
 }
 
 // unseen returns Outcome.Unseen. It assumes that no group has fewer voters than the smallest that is known.

@@ -40,76 +40,86 @@ type Failure struct {
 // waits for a move as long as that is under way. hosts are the overviews from which the plan was made. Round is for a program
 // that decides by itself when to plan, and what to leave out. Only the next plan shows whether a goal is reached.
 func (e Executor) Round(ctx context.Context, hosts []raft.HostOverview, plan Result) (failures []Failure) {
-	removed, moves := removedOf(plan.Leftovers), firstMoves(plan.Moves)
-	for i, err := range e.delete(ctx, removed, 0, len(removed)) {
-		failures = append(failures, Failure{removed[i].Group, err})
-	}
-	for i, err := range e.move(ctx, newPlanner(hosts, Goal{}), moves, 0, len(plan.Moves)) {
-		failures = append(failures, Failure{moves[i].Group, err})
-	}
-	return slices.DeleteFunc(failures, func(f Failure) bool { return f.Err == nil })
-}
-
-// firstMoves leaves each later move of a group to a plan that has seen the outcome of the first.
-func firstMoves(moves []Move) []Move {
-	return slices.CompactFunc(slices.Clone(moves), func(a, b Move) bool { return a.Group == b.Group })
-}
-
-func removedOf(leftovers []Leftover) []Leftover {
-	return slices.DeleteFunc(slices.Clone(leftovers), func(l Leftover) bool { return !l.IsRemoved })
-}
-
-// move returns the outcome of each move. One that is under way keeps its place, so that Parallel bounds the transfers too.
-func (e Executor) move(ctx context.Context, p *planner, moves []Move, done, total int) []error {
-	return e.each(ctx, len(moves), done, total, e.OnMove, func(i int) error {
-		host, err := e.reach(p.moverOf(moves[i]))
-		for isMade := false; err == nil && !isMade; {
-			if isMade, err = host.Move(ctx, moves[i]); err == nil && !isMade {
-				err = pause(ctx)
+	for _, b := range []batch{e.deletions(plan.Leftovers), e.moves(newPlanner(hosts, Goal{}), plan.Moves)} {
+		for i, err := range e.perform(ctx, b, 0) {
+			if err != nil {
+				failures = append(failures, Failure{b.tasks[i].group, err})
 			}
 		}
-		return err
-	})
-}
-
-// delete returns the outcome of each deletion.
-func (e Executor) delete(ctx context.Context, removed []Leftover, done, total int) []error {
-	return e.each(ctx, len(removed), done, total, e.OnDelete, func(i int) error {
-		host, err := e.reach(removed[i].Host)
-		if err != nil {
-			return err
-		}
-		return host.DeleteRemoved(ctx, removed[i].Group)
-	})
-}
-
-func (e Executor) reach(id raft.NodeID) (Host, error) {
-	switch {
-	case id == "":
-		return nil, errors.New("no data member answers")
-	case e.Hosts[id] == nil:
-		return nil, fmt.Errorf("it falls to %s, which is not among the executor's hosts", id)
-	default:
-		return e.Hosts[id], nil
 	}
+	return failures
 }
 
-var errNotBegun = errors.New("the context has ended before its turn")
+// change is what makes a move or a deletion the same in the next plan.
+type change struct {
+	group      raft.GroupID
+	from, to   raft.NodeID
+	isDeletion bool // of the replica on from
+}
 
-// each returns the outcomes of do for 0 to count-1. Each success adds to done.
-func (e Executor) each(ctx context.Context, count, done, total int, report func(done, total int), do func(i int) error) []error {
-	outcomes := slices.Repeat([]error{errNotBegun}, count)
+// task is a change, with the host to which it falls.
+type task struct {
+	change
+	host raft.NodeID // empty: none answers
+	do   func(context.Context, Host) error
+}
+
+// batch is the tasks of one kind that can begin now.
+type batch struct {
+	tasks  []task
+	left   int // with those that cannot
+	report func(done, total int)
+}
+
+// moves leaves each later move of a group to a plan that has seen the outcome of the first. A move that is under way keeps its
+// place, so that Parallel bounds the transfers too.
+func (e Executor) moves(p *planner, moves []Move) batch {
+	b := batch{left: len(moves), report: e.OnMove}
+	for _, m := range slices.CompactFunc(slices.Clone(moves), func(a, b Move) bool { return a.Group == b.Group }) {
+		b.tasks = append(b.tasks, task{change{group: m.Group, from: m.From, to: m.To.ID}, p.moverOf(m), func(ctx context.Context, h Host) error {
+			for {
+				if isMade, err := h.Move(ctx, m); isMade || err != nil {
+					return err
+				} else if err := pause(ctx); err != nil {
+					return err
+				}
+			}
+		}})
+	}
+	return b
+}
+
+// deletions takes leftovers for which a leader vouches.
+func (e Executor) deletions(leftovers []Leftover) batch {
+	b := batch{left: len(leftovers), report: e.OnDelete}
+	for _, l := range leftovers {
+		if l.IsRemoved {
+			b.tasks = append(b.tasks, task{change{group: l.Group, from: l.Host, isDeletion: true}, l.Host, func(ctx context.Context, h Host) error {
+				return h.DeleteRemoved(ctx, l.Group)
+			}})
+		}
+	}
+	return b
+}
+
+// perform returns the answer to each task. A failure holds up no other. done counts those of earlier batches.
+func (e Executor) perform(ctx context.Context, b batch, done int) []error {
+	answers, total := slices.Repeat([]error{errors.New("the context has ended before its turn")}, len(b.tasks)), done+b.left
 	var mu sync.Mutex // guards done
-	_ = recovery.Each(ctx, count, cmp.Or(max(0, e.Parallel), 16), nil, func(_ context.Context, i int) error {
-		if outcomes[i] = do(i); outcomes[i] == nil && report != nil {
+	_ = recovery.Each(ctx, len(b.tasks), cmp.Or(max(0, e.Parallel), 16), nil, func(ctx context.Context, i int) error {
+		if t := b.tasks[i]; t.host == "" {
+			answers[i] = errors.New("no data member answers")
+		} else if e.Hosts[t.host] == nil {
+			answers[i] = fmt.Errorf("it falls to %s, which is not among the executor's hosts", t.host)
+		} else if answers[i] = t.do(ctx, e.Hosts[t.host]); answers[i] == nil && b.report != nil {
 			mu.Lock()
 			defer mu.Unlock()
 			done++
-			report(done, total)
+			b.report(done, total)
 		}
-		return nil // a failure holds up no other group
+		return nil
 	})
-	return outcomes
+	return answers
 }
 
 // moverOf returns the member to which a move falls, or "". One that is replaced may stop before it answers. A mere removal

@@ -13,14 +13,12 @@ import (
 )
 
 const (
-	maxIdleRounds = 3               // in a row that try moves, and end none
+	maxIdleRounds = 3               // in a row that try something, and end nothing
 	removalWait   = 5 * time.Second // for a replica and its leader to confirm a removal
 )
 
 // ErrUnfinished means that [Executor.Run] gets no further. Its [Outcome] says why.
 var ErrUnfinished = errors.New("placement: the goal is not reached")
-
-var errUnconfirmed = errors.New("a host has reported it as done, and no overview shows that")
 
 // Outcome is how far [Executor.Run] has come.
 type Outcome struct {
@@ -45,144 +43,77 @@ type Outcome struct {
 // stays, for Unseen hosts, and for a deletion that fails. A replica without proof of its removal is kept, which is no error.
 // Any other error is that of survey or ctx. Moves that have begun then go on.
 func (e Executor) Run(ctx context.Context, goal Goal, survey func(context.Context) ([]raft.HostOverview, error)) (Outcome, error) {
-	r := &run{Executor: e, goal: goal, survey: survey, open: map[change]error{}}
-	err := r.moveAll(ctx)
-	r.closeMoves()
-	if err == nil {
-		err = r.deleteAll(ctx)
+	var o Outcome
+	var err error
+	o.Moved, o.FailedMoves, err = e.pursue(ctx, goal, survey, cmp.Or(e.Patience, 30*time.Second), func(p *planner) (batch, bool) {
+		o.Left, o.Unseen = p.plan(), p.unseen()
+		return e.moves(p, o.Left.Moves), slices.ContainsFunc(o.Left.Obstacles, func(f Finding) bool { return f.Passes })
+	})
+	if err != nil {
+		return o, err
 	}
-	if err == nil && len(r.Left.Moves)+len(r.Left.Obstacles)+len(r.FailedDeletions)+len(r.Unseen) > 0 {
-		err = fmt.Errorf("%w: %s", ErrUnfinished, r.firstProblem())
-	}
-	return r.Outcome, err
+	// No plan follows the deletions, because a leftover may be all that shows that its host opens witnesses.
+	o.Deleted, o.FailedDeletions, err = e.pursue(ctx, goal, survey, removalWait, func(p *planner) (batch, bool) {
+		all, vouchedFor := p.unwanted()
+		b := e.deletions(vouchedFor)
+		o.Left.Leftovers, b.left = all, len(all)
+		return b, len(all) > 0
+	})
+	return o, cmp.Or(err, o.firstProblem())
 }
 
-// run is one call of Run.
-type run struct {
-	Executor
-	Outcome
-	goal   Goal
-	survey func(context.Context) ([]raft.HostOverview, error)
-
-	seen *planner         // the last survey
-	open map[change]error // the answers to the moves that no survey has shown yet
-}
-
-// change is what makes a move the same in the next plan.
-type change struct {
-	group    raft.GroupID
-	from, to raft.NodeID
-}
-
-func (r *run) look(ctx context.Context) error {
-	if ctx.Err() != nil {
-		return context.Cause(ctx)
-	}
-	hosts, err := r.survey(ctx)
-	if err == nil && len(hosts) == 0 {
-		err = errors.New("placement: no host answers")
-	}
-	r.seen = newPlanner(hosts, r.goal)
-	return err
-}
-
-func (r *run) moveAll(ctx context.Context) error {
-	idleRounds, progressAt := 0, time.Now()
-	for {
-		if err := r.look(ctx); err != nil {
-			return err
-		}
-		r.Left, r.Unseen = r.seen.plan(), r.seen.unseen()
-		if r.confirm() || len(r.Left.Moves) == 0 && slices.ContainsFunc(r.Left.Obstacles, r.seen.awaitsTransfer) {
-			idleRounds, progressAt = 0, time.Now()
-		}
-		isPatient := slices.ContainsFunc(r.Left.Obstacles, func(f Finding) bool { return f.Passes }) &&
-			time.Since(progressAt) <= cmp.Or(r.Patience, 30*time.Second)
-		if len(r.Left.Moves) == 0 && !isPatient || idleRounds == maxIdleRounds {
-			return nil
-		}
-		moves := firstMoves(r.Left.Moves)
-		answers := r.move(ctx, r.seen, moves, r.Moved, r.Moved+len(r.Left.Moves))
-		for i, m := range moves {
-			r.open[change{m.Group, m.From, m.To.ID}] = answers[i]
-		}
-		idleRounds += min(1, len(moves))
-		if idleRounds > 1 || !slices.Contains(answers, nil) {
-			_ = pause(ctx) // look returns its error
-		}
-	}
-}
-
-// confirm counts the moves that the survey shows, whatever their answers were, and reports whether there are any.
-func (r *run) confirm() bool {
-	before := r.Moved
-	for c, answer := range r.open {
-		if r.seen.shows(c) {
-			r.Moved++
-			delete(r.open, c)
-		} else if answer == nil {
-			r.open[c] = errUnconfirmed
-		}
-	}
-	return r.Moved > before
-}
-
-// closeMoves goes by the answers, for the moves after which no survey was possible.
-func (r *run) closeMoves() {
-	byGroup := func(a, b change) int {
-		return cmp.Or(cmp.Compare(a.group, b.group), cmp.Compare(a.from, b.from), cmp.Compare(a.to, b.to))
-	}
-	for _, c := range slices.SortedFunc(maps.Keys(r.open), byGroup) {
-		if err := r.open[c]; err != nil {
-			r.FailedMoves = append(r.FailedMoves, Failure{c.group, err})
-		} else {
-			r.Moved++
-		}
-	}
-}
-
-// deleteAll follows the moves, and does not plan again. A leftover may be all that shows that its host opens witnesses.
-func (r *run) deleteAll(ctx context.Context) error {
-	open := map[Leftover]error{} // the answers to the deletions that no survey has shown yet
-	for progressAt := time.Now(); ; {
-		kept, proven := r.seen.deletions()
-		r.Left.Leftovers = kept
-		for l := range open {
-			switch state, isKnown := r.seen.stateOf(l); {
-			case isKnown && state == "":
-				r.Deleted, progressAt = r.Deleted+1, time.Now()
-				delete(open, l)
-			case isKnown && state != raft.GroupRemoved: // its group has added it again
-				delete(open, l)
-			}
-		}
-		if len(kept)+len(open) == 0 || time.Since(progressAt) > removalWait {
+// pursue makes rounds until next has no task and nothing to wait for, or nothing gets further. It counts a task once a survey
+// shows it, whatever its answer was. Only if no survey can follow does it go by the answer.
+func (e Executor) pursue(ctx context.Context, goal Goal, survey func(context.Context) ([]raft.HostOverview, error), patience time.Duration,
+	next func(*planner) (_ batch, waits bool),
+) (done int, failures []Failure, err error) {
+	open := map[change]error{} // the answers to the tasks that no survey has shown yet
+	for idleRounds, progressAt := 0, time.Now(); err == nil; {
+		var hosts []raft.HostOverview
+		if hosts, err = survey(ctx); err != nil || len(hosts) == 0 {
+			err = cmp.Or(err, errors.New("placement: no host answers"))
 			break
 		}
-		for i, err := range r.delete(ctx, proven, r.Deleted, r.Deleted+len(kept)) {
-			open[proven[i]] = cmp.Or(err, errUnconfirmed)
+		p := newPlanner(hosts, goal)
+		b, waits := next(p)
+		if shown := p.confirm(open); shown > 0 || len(b.tasks) == 0 && p.awaitsTransfer() {
+			done, idleRounds, progressAt = done+shown, 0, time.Now()
 		}
-		_ = pause(ctx) // look returns its error
-		if err := r.look(ctx); err != nil {
-			return err
+		if len(b.tasks) == 0 && (!waits || time.Since(progressAt) > patience) || len(b.tasks) > 0 && idleRounds == maxIdleRounds {
+			break
+		}
+		answers := e.perform(ctx, b, done)
+		for i, t := range b.tasks {
+			open[t.change] = answers[i]
+		}
+		if idleRounds += min(1, len(b.tasks)); idleRounds > 1 || !slices.Contains(answers, nil) || ctx.Err() != nil {
+			err = pause(ctx)
 		}
 	}
-	for l, err := range open {
-		r.FailedDeletions = append(r.FailedDeletions, Failure{l.Group, fmt.Errorf("on %s: %w", l.Host, err)})
+	for _, c := range slices.SortedFunc(maps.Keys(open), func(a, b change) int { return cmp.Compare(a.group, b.group) }) {
+		if open[c] == nil {
+			done++
+		} else {
+			failures = append(failures, Failure{c.group, open[c]})
+		}
 	}
-	slices.SortFunc(r.FailedDeletions, func(a, b Failure) int { return cmp.Compare(a.Group, b.Group) })
-	return nil
+	return done, failures, err
 }
 
-func (r *run) firstProblem() string {
-	switch failures := slices.Concat(r.FailedMoves, r.FailedDeletions); {
-	case len(r.Left.Obstacles) > 0:
-		return fmt.Sprintf("group %d cannot move: %s", r.Left.Obstacles[0].Group, r.Left.Obstacles[0].Reason)
-	case len(r.Unseen) > 0:
-		return fmt.Sprintf("the hosts %v do not answer, and may have groups that no other host has", r.Unseen)
+// firstProblem returns nil if the goal is reached.
+func (o Outcome) firstProblem() error {
+	failures := o.FailedDeletions
+	if len(o.Left.Moves) > 0 {
+		failures = slices.Concat(o.FailedMoves, []Failure{{o.Left.Moves[0].Group, errors.New("it has yet to move")}})
+	}
+	switch {
+	case len(o.Left.Obstacles) > 0:
+		return fmt.Errorf("%w: group %d cannot move: %s", ErrUnfinished, o.Left.Obstacles[0].Group, o.Left.Obstacles[0].Reason)
+	case len(o.Unseen) > 0:
+		return fmt.Errorf("%w: the hosts %v do not answer, and may have groups that no other host has", ErrUnfinished, o.Unseen)
 	case len(failures) > 0:
-		return fmt.Sprintf("group %d: %v", failures[0].Group, failures[0].Err)
+		return fmt.Errorf("%w: group %d: %v", ErrUnfinished, failures[0].Group, failures[0].Err)
 	default:
-		return "moves are left"
+		return nil
 	}
 }

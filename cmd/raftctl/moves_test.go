@@ -112,7 +112,7 @@ func TestRetireFailsIfAnOldReplicaCannotBeDeleted(t *testing.T) {
 		r.options.Delete = func(context.Context, raft.GroupID) error { return errors.New("the database is locked") }
 		r.up("cd")
 		s.run("groups -wait", 0, "2 healthy")
-		s.run("retire c -yes", exitFailed, `Failed to delete 2 groups \(1-2\): on c: .*the database is locked`)
+		s.run("retire c -yes", exitFailed, `Failed to delete 2 groups \(1-2\): .*the database is locked`)
 	})
 }
 
