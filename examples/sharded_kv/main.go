@@ -17,6 +17,9 @@ import (
 	"strings"
 	"syscall"
 
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+
 	"github.com/raft/raft"
 )
 
@@ -76,7 +79,12 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	}
 }
 
-func (s *settings) setFounders(list string) error {
+// setFounders takes a list that a shell may have read from a file, with the byte order mark of its editor.
+func (s *settings) setFounders(saved string) error {
+	list, _, err := transform.String(unicode.BOMOverride(transform.Nop), saved)
+	if err != nil {
+		return err
+	}
 	s.founders = map[raft.NodeID]string{}
 	for item := range strings.FieldsSeq(strings.ReplaceAll(list, ",", " ")) {
 		id, address, _ := strings.Cut(item, "=")

@@ -53,15 +53,16 @@ func TestOneHostServesAllKeys(t *testing.T) {
 
 func TestWrongFlagsAreExplained(t *testing.T) {
 	for args, want := range map[string]string{
-		"host1":                                  "unexpected argument",
-		"-dir d":                                 "need -id",
-		"-id a -founders a":                      "want ID=HOST:PORT",
-		"-id a -founders a=x:1,a=x:2":            "repeated",
-		"-id b -founders a=x:1 -http x:2 -dir d": "also -raft",
-		"-id a -founders A=x:1 -http x:2 -dir d": `"a" is not among the founders ["A"]`,
-		"-id a -cacert ca.pem":                   "all of -cacert, -cert and -key",
-		"-id a -groups 0":                        "want 1 to",
-		"-base-port 70000":                       "another -base-port",
+		"host1":                                        "unexpected argument",
+		"-dir d":                                       "need -id",
+		"-id a -founders a":                            "want ID=HOST:PORT",
+		"-id a -founders a=x:1,a=x:2":                  "repeated",
+		"-id b -founders a=x:1 -http x:2 -dir d":       "also -raft",
+		"-id a -founders A=x:1 -http x:2 -dir d":       `"a" is not among the founders ["A"]`,
+		"-id a -founders \ufeffB=x:1 -http x:2 -dir d": `founders ["B"]`,
+		"-id a -cacert ca.pem":                         "all of -cacert, -cert and -key",
+		"-id a -groups 0":                              "want 1 to",
+		"-base-port 70000":                             "another -base-port",
 	} {
 		require.ErrorContains(t, run(t.Context(), strings.Fields(args), io.Discard, io.Discard), want)
 	}
