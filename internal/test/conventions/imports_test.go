@@ -52,7 +52,7 @@ var mayImport = map[string]string{
 	// These are built on the public package.
 	"admin":      "raft backup health hooks pagestyle recovery finding errcode textfile",
 	"raftctl":    "raft backup health placement proto recovery textfile finding errcode suggestion",
-	"placement":  "raft finding health",
+	"placement":  "raft finding health recovery",
 	"health":     "raft proto quorum finding hooks suggestion",
 	"suggestion": "",
 	"rafttest":   "raft stepped hooks proto sim vfs testenv",
