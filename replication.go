@@ -18,8 +18,9 @@ import (
 // it.
 //
 // With Config.ForwardProposals any member forwards the command, and may also fail with [ErrUnreachable] or
-// [ErrOverloaded]. If ctx has no deadline, the outcome is unknown after 5 s by default (10 election timeouts) without
-// an answer. A member whose disk is full returns the leader's result without having applied the command.
+// [ErrOverloaded]. It waits while the leader leads and works on the command. If ctx has no deadline, a call that is lost
+// has an unknown outcome after about 5 s by default (10 election timeouts). A response above 64 KiB comes from this member's
+// own state machine. A member whose disk is full returns the leader's result without having applied the command.
 func (n *Node) Propose(ctx context.Context, command []byte) (Result, error) {
 	return resultOf(n.replica.Propose(ctx, command))
 }

@@ -39,7 +39,9 @@ func TestRefusalsHaveCodes(t *testing.T) {
 
 		require.NoError(t, all["c"].node.Stop(t.Context()))
 		time.Sleep(10 * time.Second)
-		assert.Equal(t, "to do it anyway, use ?force=true", expectCode(t, a, errcode.NeedsForce, "DELETE /members/b").Advice)
+		refusal := expectCode(t, a, errcode.NeedsForce, "DELETE /members/b")
+		assert.Equal(t, "to do it anyway, use ?force=true", refusal.Advice)
+		assert.NotContains(t, refusal.Words, "Force")
 		assert.Empty(t, expectCode(t, all["b"], errcode.NeedsForce, `POST /members {"id":"b","role":"learner"}`).Advice, "it is forwarded")
 		assert.ErrorContains(t, a.node.RemoveMember(t.Context(), "b"), "to do it anyway, set Force")
 		var members []raft.MemberStatus

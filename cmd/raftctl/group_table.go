@@ -39,7 +39,7 @@ func (t *tool) printGroups(look groupsLook) error {
 		} else if reason != "" {
 			firstWith[reason] = r.Group
 		}
-		rows = append(rows, row{r.Group, r.State, r.Host, r.Leader, r.describeVoters(), r.Term, r.AppliedIndex, describeBytes(r.bytes()),
+		rows = append(rows, row{r.Group, r.State, r.Host, r.Leader, r.describeVoters(), r.Term, r.AppliedIndex, r.describeSize(),
 			r.EntriesPerSecond, r.ReadsPerSecond, r.Asleep, reason})
 	}
 	for _, line := range groupTransferLines(look.transfers, limit) {

@@ -29,7 +29,12 @@ type groupReport struct {
 	place int // in the overview of that host, which begins with the most urgent
 }
 
-func (r groupReport) bytes() uint64 { return r.SnapshotBytes + uint64(r.LogBytes) }
+func (r groupReport) describeSize() string {
+	if r.SizeBytes == 0 {
+		return "unknown"
+	}
+	return describeBytes(r.SizeBytes)
+}
 
 func (r groupReport) compareUrgency(other groupReport) int {
 	return cmp.Or(cmp.Compare(health.Urgency(r.State), health.Urgency(other.State)), cmp.Compare(r.place, other.place))
@@ -40,7 +45,9 @@ var groupOrders = map[string]func(a, b groupReport) int{
 	"load": func(a, b groupReport) int {
 		return cmp.Compare(math.Floor(health.Load(b.GroupStatus)), math.Floor(health.Load(a.GroupStatus)))
 	},
-	"size":   func(a, b groupReport) int { return cmp.Compare(b.bytes(), a.bytes()) },
+	"size": func(a, b groupReport) int {
+		return cmp.Or(cmp.Compare(b.SizeBytes, a.SizeBytes), cmp.Compare(b.LogBytes, a.LogBytes))
+	},
 	"voters": func(a, b groupReport) int { return cmp.Compare(len(a.Voters), len(b.Voters)) },
 	"group":  func(a, b groupReport) int { return 0 },
 }
@@ -172,7 +179,8 @@ func (r *groupReport) sumUp(replicas []replica) {
 		r.ReadsPerSecond = math.Round(100*(r.ReadsPerSecond+other.ReadsPerSecond)) / 100
 		r.EntriesPerSecond, r.Serves = max(r.EntriesPerSecond, other.EntriesPerSecond), r.Serves || other.Leader != ""
 		if other.Leader == other.host {
-			r.Voters, r.Learners, r.SnapshotBytes, r.LogBytes = other.Voters, other.Learners, other.SnapshotBytes, other.LogBytes
+			r.Voters, r.Learners = other.Voters, other.Learners
+			r.SizeBytes, r.SnapshotBytes, r.LogBytes = other.SizeBytes, other.SnapshotBytes, other.LogBytes
 			r.Witness = other.Witness
 		}
 		r.addCopies(other.GroupStatus)

@@ -80,7 +80,7 @@ func (c *Core) ResumeDivergence(version string, stops bool) error {
 }
 
 func (c *State) DivergedError() error {
-	return fmt.Errorf("%w: node %s, at entry %d: find the cause, then "+proto.DiscardData+" and its state, and add it again; to have it compared again, start it without StopOnDivergence",
+	return fmt.Errorf("%w: node %s, at entry %d: find the cause, then "+proto.DiscardData+" and its state, "+proto.AddAgain+"; to have it compared again, start it without StopOnDivergence",
 		proto.ErrDiverged, c.settings.ID, c.learned.Divergence.At)
 }
 

@@ -87,10 +87,10 @@ func (c *State) CheckWorking(now time.Duration, next proto.Configuration) error 
 	case mayAnswer:
 		return ErrTooEarly
 	case stops:
-		return fmt.Errorf("%w: no working majority would be left, because %s; set Force to do it anyway",
+		return fmt.Errorf("%w: no working majority would be left, because %s",
 			proto.ErrInvalidChange, c.describeSilence(now, dead))
 	default:
-		return fmt.Errorf("%w: after it, one more failure would stop the cluster, because %s; remove dead members first, or set Force",
+		return fmt.Errorf("%w: after it, one more failure would stop the cluster, because %s; remove dead members first",
 			proto.ErrInvalidChange, c.describeSilence(now, longDead))
 	}
 }

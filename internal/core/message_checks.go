@@ -139,7 +139,7 @@ func (c *Core) handleIncarnationQuery(now time.Duration, r *proto.VoteRequest, r
 		c.abandonBootstrap(r.Header, proto.ListedMembers(r))
 	}
 	if err == nil && c.IsLoneInitialMember() { // it may give its incarnation up at any time
-		err = fmt.Errorf("%w: %s was started to bootstrap a cluster: "+proto.DiscardData+", and start it with Join", proto.ErrOtherDisk, c.settings.ID)
+		err = fmt.Errorf("%w: %s was started to bootstrap a cluster: "+proto.DiscardData+", then "+proto.AddAgain, proto.ErrOtherDisk, c.settings.ID)
 	}
 	if err == nil {
 		if r.Added == 0 { // leaders ask for as long as a vacancy lasts, and that may be for another incarnation

@@ -30,6 +30,7 @@ type View struct {
 	Applied         proto.Index
 	Applying        bool // the applier has a task
 	WritingSnapshot bool
+	IsFull          bool  // it has no space for entries
 	Damage          error // nil unless the disk is to be repaired
 }
 
@@ -45,7 +46,7 @@ func (d *Driver) Show(v *View) {
 	t.Show(&v.View)
 	v.LeaderAddress, v.WatchedTerm, v.CommonKind = t.ServingAddress(), t.WatchedTerm(), membership.CommonKind(t)
 	v.IsAsleep, v.Applied, v.Applying, v.WritingSnapshot = t.IsAsleep, t.Applied, d.state.IsApplying(), d.state.IsWriting()
-	v.Damage, v.SessionNames = d.damage.ToRepair(), t.SessionNames()
+	v.Damage, v.SessionNames, v.IsFull = d.damage.ToRepair(), t.SessionNames(), d.room.IsFull()
 	if t.Settings().Lease > 0 && t.Applied >= t.Commit() && !d.state.IsHidden(t) && !d.findings().Bars(finding.Answers) {
 		v.LeaseEnd = t.LeaseEnd()
 	}

@@ -1,6 +1,7 @@
 package procedure
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -25,13 +26,14 @@ type initialMembers struct {
 }
 
 type peerAnswer struct {
-	incarnation  uint64 // 0 unless it knows no cluster, and would bootstrap the same
-	term         proto.Term
-	hasLost      bool // the election of that term
-	hasListened  bool
-	isWitness    bool
-	knowsCluster bool
-	trouble      string
+	incarnation   uint64 // 0 unless it knows no cluster, and would bootstrap the same
+	term          proto.Term
+	hasLost       bool // the election of that term
+	hasListened   bool
+	isWitness     bool
+	knowsCluster  bool
+	trouble       string
+	hasOtherPeers bool
 }
 
 func newInitialMembers(s *Settings) initialMembers {
@@ -64,6 +66,7 @@ func (f *initialMembers) record(id proto.NodeID, response proto.JoinResponse, er
 			isWitness: response.IsWitness, knowsCluster: len(response.Members) > 0}
 		if err != nil {
 			f.answers[i].incarnation, f.answers[i].trouble = 0, proto.ErrorText(err)
+			f.answers[i].hasOtherPeers = errors.Is(err, proto.ErrWrongCluster)
 		}
 	}
 	return err
@@ -82,13 +85,16 @@ func (f *initialMembers) areEmpty() bool {
 // describeAbsent names the initial members that are not ready for a bootstrap, with the reasons.
 func (f *initialMembers) describeAbsent() string {
 	var absent []string
+	advice := "if one cannot come, call Found once with a majority of Peers (raftctl found)"
 	for i, a := range f.answers {
 		if a.incarnation == 0 {
 			absent = append(absent, fmt.Sprintf("%s (%s)", f.others[i], a.trouble))
 		}
+		if a.hasOtherPeers {
+			advice = "give all members the same Peers and Cluster"
+		}
 	}
-	return "the first start needs all of Peers, and waits for " + strings.Join(absent, " and ") +
-		"; if one cannot come, call Found once with a majority of Peers (raftctl found)"
+	return "the first start needs all of Peers, and waits for " + strings.Join(absent, " and ") + "; " + advice
 }
 
 // awaitInitialMembers follows an answer while no cluster is in sight. The member that starts last finds all the others in its first

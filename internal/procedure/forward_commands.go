@@ -85,7 +85,10 @@ func (p *forwardCommands) call(m *StepContext) Action {
 	if p.patience > 0 {
 		m.Alarm = m.Now + watchTimeouts*m.ElectionTimeout
 	}
-	request := &proto.ForwardRequest{Header: m.headerTo(p.Leader), Kind: p.Kind, Payload: p.Payload, KeptFrom: m.Commit + 1, Number: p.Number}
+	request := &proto.ForwardRequest{Header: m.headerTo(p.Leader), Kind: p.Kind, Payload: p.Payload, Number: p.Number}
+	if !m.IsFull { // otherwise this node returns the results without applying the commands
+		request.KeptFrom = m.Commit + 1
+	}
 	return AskPeer{Request: request, Timeout: timeout}
 }
 

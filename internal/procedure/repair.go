@@ -241,7 +241,7 @@ func (r DamagedDisk) check(c LeaderContact) error {
 	case r.Applied == 0:
 		return nil
 	case !isProven && r.Cluster != proto.ClusterID{Fingerprint: c.Fingerprint, Founding: c.Founding}:
-		return errors.New("it is unknown which cluster its state machine belongs to: " + proto.DiscardData + " and its state, and start the node with Join")
+		return errors.New("it is unknown which cluster its state machine belongs to: " + proto.DiscardData + " and its state, then " + proto.AddAgain)
 	case c.Commit > 0 && c.Commit < r.Applied:
 		return fmt.Errorf("its state machine has applied entry %d, and %s has committed %d", r.Applied, c.From, c.Commit)
 	default:

@@ -111,7 +111,7 @@ func (r *Replica) setRetainedAside(ctx context.Context, storage store.Storage, c
 		return fmt.Errorf("it needs a copy of the retained entries %d to %d: %w", first, last, store.WithDiskFull(err))
 	}
 	r.env.Warn("set retained entries aside", fmt.Errorf(
-		`the feed begins anew after a recovery: read entries %d to %d with "raftctl log %s", and then delete that file`, first, last, name))
+		`the feed begins anew after a recovery: entries %d to %d are in the file %s: read it with "raftctl log", and then delete it`, first, last, name))
 	return nil
 }
 
