@@ -195,6 +195,9 @@ func (t *TCP) start(peer proto.NodeID, request proto.PeerRequest, timeout time.D
 		timeout = min(timeout, t.options.Timeout)
 	case *proto.ForwardRequest:
 		call = rpc.Call{Peer: string(peer), Kind: kindForward, Request: r, Response: new(proto.ForwardResponse)}
+		if r.Kind == proto.ForwardPulse { // a host sends one at a time, and a repeat could not overtake this one
+			timeout = max(timeout, t.options.Timeout)
+		}
 	default:
 		return false
 	}

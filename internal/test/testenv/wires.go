@@ -3,6 +3,7 @@ package testenv
 import (
 	"cmp"
 	"context"
+	"math"
 	"net"
 	"sync"
 	"testing"
@@ -92,14 +93,10 @@ type packet struct {
 // carry moves bytes one way: into the buffer, onto the wire, and out of it. Bytes that were accepted arrive even after a Close.
 func (ws *wires) carry(from, to string, in, out net.Conn) {
 	w := ws.use(from, to, nil)
-	size := 64 << 10
-	if w.Rate > 0 {
-		size = max(1400, w.Rate/200)
-	}
-	buffered, flying := make(chan []byte, w.Buffer/size), make(chan packet, 1024)
+	buffered, flying := make(chan []byte, w.Buffer/w.packetBytes()), make(chan packet, 1024)
 	ws.running.Go(func() {
 		defer close(buffered)
-		for data := make([]byte, size); ; {
+		for data := make([]byte, w.packetBytes()); ; {
 			n, err := in.Read(data)
 			if err != nil {
 				return
@@ -110,15 +107,22 @@ func (ws *wires) carry(from, to string, in, out net.Conn) {
 	ws.running.Go(func() {
 		defer close(flying)
 		isLost := false
-		for data := range buffered {
-			for len(data) < size && len(buffered) > 0 { // small writes that have waited share a packet
-				data = append(data, <-buffered...)
+		for rest := range buffered {
+			for len(rest) > 0 {
+				var data []byte
+				w := ws.use(from, to, func(w *wire) {
+					for len(rest) < w.packetBytes() && len(buffered) > 0 { // small writes that have waited share a packet
+						rest = append(rest, <-buffered...)
+					}
+					n := min(len(rest), w.packetBytes())
+					data, rest = rest[:n:n], rest[n:]
+					w.take(n)
+				})
+				if isLost = isLost || w.IsCut; !isLost {
+					flying <- packet{data, w.freeAt.Add(w.Delay)}
+				}
+				ws.sleepUntil(w.freeAt.Add(-w.timeFor(w.Queue)))
 			}
-			w := ws.use(from, to, func(w *wire) { w.take(len(data)) })
-			if isLost = isLost || w.IsCut; !isLost {
-				flying <- packet{data, w.freeAt.Add(w.Delay)}
-			}
-			ws.sleepUntil(w.freeAt.Add(-w.timeFor(w.Queue)))
 		}
 		if isLost {
 			<-ws.ctx.Done() // so is the end of the connection
@@ -132,6 +136,9 @@ func (ws *wires) carry(from, to string, in, out net.Conn) {
 		}
 	})
 }
+
+// packetBytes grows with the rate, so that a fast wire costs little processor time.
+func (w *wire) packetBytes() int { return min(max(1400, cmp.Or(w.Rate, math.MaxInt)/200), 64<<10) }
 
 func (w *wire) take(bytes int) {
 	if now := time.Now(); w.freeAt.Before(now) {

@@ -52,26 +52,28 @@ func (i *intake) Read(p []byte) (int, error) {
 // silence returns how long the reader waits for a byte.
 func (c *conn) silence() time.Duration { return max(c.transport.options.Timeout, minTimeout) * 3 / 2 }
 
-// receiveReceipt notes that the peer gets bytes, and reads the frame with a number. That is progress for the requests
-// from there on, which it reports to those that have waited since the receipt before.
+// receiveReceipt notes that the peer gets bytes, and reads the frame with a number. That is progress for the requests from there
+// on. It is news only about those that have waited since the receipt before.
 func (c *conn) receiveReceipt(frame uint64) {
 	var callbacks []func()
 	streams, now, hasBacklog := map[*Stream]bool{}, time.Now(), false
 	c.mu.Lock()
 	for id, call := range c.calls {
-		if own := call.frame.Load(); id > c.idAtReceipt || own > 0 && own < frame {
+		if own := call.frame.Load(); own > 0 && own < frame {
 			continue
 		}
-		switch s := call.stream; {
-		case s != nil && s.onProgress != nil && !streams[s]:
-			streams[s], callbacks = true, append(callbacks, s.onProgress)
-		case s == nil && call.patience.Timeout > 0:
-			call.deadline = now.Add(call.patience.Timeout)
-			if call.patience.OnProgress != nil {
-				callbacks = append(callbacks, call.patience.OnProgress)
-			}
+		call.renew(now)
+		if id > c.idAtReceipt {
+			continue
 		}
 		hasBacklog = true
+		report := call.patience.OnProgress
+		if s := call.stream; s != nil && !streams[s] {
+			streams[s], report = true, s.onProgress
+		}
+		if report != nil {
+			callbacks = append(callbacks, report)
+		}
 	}
 	c.idAtReceipt = c.lastID
 	c.mu.Unlock()
@@ -80,6 +82,13 @@ func (c *conn) receiveReceipt(frame uint64) {
 	}
 	for _, report := range callbacks {
 		report()
+	}
+}
+
+// renew begins the timeout of a call anew, if it has one. conn.mu is held.
+func (call *pendingCall) renew(now time.Time) {
+	if call.patience.Timeout > 0 {
+		call.deadline = now.Add(call.patience.Timeout)
 	}
 }
 
@@ -96,9 +105,7 @@ func (t *Transport) noteBacklog(peer string, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, call := range c.calls {
-		if call.patience.Timeout > 0 {
-			call.deadline = now.Add(call.patience.Timeout)
-		}
+		call.renew(now)
 	}
 }
 

@@ -1,14 +1,19 @@
 package links_test
 
 import (
+	"bytes"
 	"context"
+	"fmt"
 	"strings"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/test/fixture"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // A follower catches up in about the time that its link needs for the bytes, whatever their form.
@@ -62,10 +67,7 @@ func TestClusterElectsAndWrites(t *testing.T) {
 					size = min(size, l.Rate/10)
 				}
 				s := newSite(t, l, true, fixture.Options{Configure: fixture.Forwarding, Machine: fixture.Counters})
-				s.Start(s.IDs...)
-				s.Eventually(s.timeFor(100<<10), "a leader", func() bool { return s.Status("a").Leader != "" && s.Status("a").AppliedIndex > 1 })
-				time.Sleep(2 * fixture.ConvergeTime) // the first probes find out how thin the links are
-				leader := s.Leader()
+				leader := s.startAll()
 				s.requireLeaderStays(leader)
 				follower := s.Node(s.Others(leader)[0])
 				ctx, cancel := context.WithCancel(t.Context()) // it has no deadline
@@ -79,5 +81,66 @@ func TestClusterElectsAndWrites(t *testing.T) {
 				require.Equal(t, small.Index+1, s.Status(leader).LastIndex)
 			})
 		})
+	}
+}
+
+// A backup replaces the state of all members, and its bytes cost no leader its office.
+func TestLiveRestore(t *testing.T) {
+	t.Parallel()
+	const size = 512 << 10
+	onEachLink(t, func(t *testing.T, l link) {
+		if l.isWrapped {
+			t.Skip("its pieces exceed the limit of other transports")
+		}
+		s := newSite(t, l, true, fixture.Databases(fixture.Options{}, size/fixture.PieceBytes))
+		leader := s.startAll()
+		s.Propose(leader, "x")
+		var backup bytes.Buffer
+		_, err := s.Node(leader).Backup(t.Context(), &backup)
+		require.NoError(t, err)
+		s.Propose(leader, "y")
+		ctx, cancel := context.WithTimeout(t.Context(), s.timeFor(size))
+		defer cancel()
+		_, err = s.Node(leader).Restore(ctx, &backup)
+		require.NoError(t, err)
+		for _, id := range s.IDs {
+			s.Eventually(s.timeFor(size), "the restored state", func() bool { return s.Database(id).Count() == 1 })
+		}
+	})
+}
+
+// The patience with thin links does not keep a leader whose own links have become much worse than those of the others.
+func TestLeaderWhoseLinksBecomeThinGivesWay(t *testing.T) {
+	for _, rate := range testenv.Size([]int{8 << 10}, []int{2 << 10, 4 << 10, 8 << 10, thinnest, 60 << 10}) {
+		for _, size := range testenv.Size([]int{8 << 10}, []int{1 << 10, 8 << 10, 256 << 10}) {
+			t.Run(fmt.Sprint(rate>>10, "KiBps,", size>>10, "KiB"), func(t *testing.T) {
+				t.Parallel()
+				synctest.Test(t, func(t *testing.T) {
+					fast := testenv.Wire{Rate: 100 << 20, Delay: 5 * time.Millisecond, Buffer: proxy}
+					s := newSite(t, link{Wire: fast}, true, fixture.Options{Machine: fixture.Counters})
+					s.startAll()
+					s.MakeLeader("a")
+					ctx, cancel := context.WithCancel(t.Context())
+					var callers sync.WaitGroup
+					defer callers.Wait()
+					defer cancel()
+					for range 64 {
+						callers.Go(func() {
+							for fixture.Sleep(ctx, fixture.Heartbeat) == nil {
+								_, _ = s.Node("a").Propose(ctx, make([]byte, size))
+							}
+						})
+					}
+					fast.Rate = rate
+					s.setWires("a", "b", fast)
+					s.setWires("a", "c", fast)
+					began := time.Now()
+					s.Eventually(30*electionTimeout, "another leader", func() bool { return s.IsLeader("b") || s.IsLeader("c") })
+					_, err := s.Node("b").Execute(fixture.TimeoutContext(t), nil)
+					require.NoError(t, err)
+					t.Log(time.Since(began))
+				})
+			})
+		}
 	}
 }

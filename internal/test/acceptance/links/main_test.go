@@ -19,7 +19,7 @@ const electionTimeout = fixture.ElectionTimeout
 
 func TestMain(m *testing.M) { fixture.Main(m) }
 
-func TestHosted(t *testing.T) { fixture.RunHosted(t, TestLeaderThatIsCutOffStopsSoon) }
+func TestHosted(t *testing.T) { fixture.RunHosted(t, TestLeaderThatIsCutOffStopsSoon, TestSlowCommandThroughAFollower) }
 
 // link is a cell of the grid.
 type link struct {
@@ -68,6 +68,9 @@ type wrapper struct{ *raft.TCPTransport }
 
 // newSite returns a cluster that does not run yet. The link is that between c and the others, or with everywhere between all.
 func newSite(t *testing.T, l link, everywhere bool, options fixture.Options) *site {
+	if everywhere && fixture.IsHosted() && l.Rate == thinnest { // see "Thin links" in the manual
+		l.Delay = min(l.Delay, 50*time.Millisecond)
+	}
 	s := &site{network: testenv.NewWiredNetwork(t), link: l}
 	options.Connect = func(config raft.Config) raft.Transport {
 		var security []raft.TCPOption
@@ -100,6 +103,14 @@ func (s *site) timeFor(bytes int) time.Duration {
 		factor = 4
 	}
 	return 20*electionTimeout + time.Duration(factor*bytes)*time.Second/time.Duration(s.link.Rate)
+}
+
+// startAll starts a cluster, and returns its leader.
+func (s *site) startAll() raft.NodeID {
+	s.Start(s.IDs...)
+	s.Eventually(s.timeFor(100<<10), "a leader", func() bool { return s.Status("a").Leader != "" && s.Status("a").AppliedIndex > 1 })
+	time.Sleep(2 * fixture.ConvergeTime) // the first probes find out how thin the links are
+	return s.Leader()
 }
 
 // requireLeaderStays fails the test if there is an election before it ends.

@@ -140,6 +140,26 @@ func TestFullFollowerRefusesNobodysCommands(t *testing.T) {
 	})
 }
 
+// verbose is a table whose responses are large.
+type verbose struct{ *table }
+
+func (v verbose) Apply(command []byte) ([]byte, error) {
+	_, err := v.table.Apply(command)
+	return make([]byte, 100<<10), err
+}
+
+// It does not apply the command, so its own state machine has no response.
+func TestFullFollowerGetsLargeResponsesFromItsLeader(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startOnVolumes(t, 3, fixture.Options{Machine: func(raft.NodeID) raft.StateMachine { return verbose{&table{rows: map[string]string{}}} }})
+		c.fill("c")
+		c.putMany("a", 20, volumeBytes/valueBytes)
+		require.Equal(t, 100<<10, len(c.Propose("c", "key=value").Response))
+		require.Less(t, c.Status("c").LastIndex, c.Status("a").LastIndex)
+	})
+}
+
 func TestFullVoterIsNotReadyBesideOthersWithSpace(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
