@@ -77,7 +77,10 @@ func (r *Receiver) begin() error {
 		return nil
 	}
 	s.setPartial(&r.info)
-	if err := file.Allocate(r.info.Size); err != nil {
+	if err = file.Allocate(r.info.Size); errors.Is(err, errors.ErrUnsupported) {
+		err = file.Truncate(r.info.Size)
+	}
+	if err != nil {
 		return err
 	}
 	return s.fs.SyncDir(s.dir)

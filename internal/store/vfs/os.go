@@ -262,19 +262,11 @@ func (f *osFile) Allocate(size int64) error {
 	if size < 0 {
 		return f.wrap("allocate", fs.ErrInvalid)
 	}
-	if size == 0 {
-		return nil
-	}
-	return f.wrap("allocate", f.allocate(size))
-}
-
-// grow extends the file to at least size bytes, without reserving space.
-func (f *osFile) grow(size int64) error {
 	old, err := f.Size()
 	if err != nil || size <= old {
 		return err
 	}
-	return f.Truncate(size)
+	return f.wrap("allocate", f.allocate(old, size))
 }
 
 func (f *osFile) Size() (int64, error) {

@@ -1,7 +1,6 @@
 package vfs
 
 import (
-	"errors"
 	"io/fs"
 	"slices"
 	"syscall"
@@ -53,14 +52,11 @@ func (f *osFile) syncContent() error {
 	})
 }
 
-func (f *osFile) allocate(size int64) error {
-	err := f.withDescriptor(func(fd uintptr) error {
-		return retryOnEINTR(func() error { return syscall.Fallocate(int(fd), 0, 0, size) })
+// allocate names only the new part, because XFS wants free space for the whole range, even where it is allocated.
+func (f *osFile) allocate(from, to int64) error {
+	return f.withDescriptor(func(fd uintptr) error {
+		return retryOnEINTR(func() error { return syscall.Fallocate(int(fd), 0, from, to-from) })
 	})
-	if errors.Is(err, syscall.EOPNOTSUPP) || errors.Is(err, syscall.ENOSYS) {
-		return f.grow(size)
-	}
-	return err
 }
 
 // withDescriptor calls call with the file's descriptor. The file cannot be closed meanwhile, so the number

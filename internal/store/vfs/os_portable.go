@@ -24,4 +24,4 @@ func (f *osFile) writeVector(pieces [][]byte, skip int, offset int64) (int, erro
 // syncContent is F_FULLFSYNC on macOS and FlushFileBuffers on Windows.
 func (f *osFile) syncContent() error { return f.File.Sync() }
 
-func (f *osFile) allocate(size int64) error { return f.grow(size) }
+func (f *osFile) allocate(_, to int64) error { return f.Truncate(to) }

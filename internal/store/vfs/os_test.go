@@ -68,9 +68,9 @@ func TestInterruptedCallIsRepeated(t *testing.T) {
 func TestGrowWithoutSpace(t *testing.T) {
 	file := create(t, OS(), filepath.ToSlash(t.TempDir())+"/a").(*osFile)
 	write(t, file, 0, "abc")
-	must(t, file.grow(2))
+	must(t, file.Allocate(2))
 	wantContent(t, file, "abc")
-	must(t, file.grow(5))
+	must(t, file.Allocate(5))
 	wantContent(t, file, "abc\x00\x00")
 }
 

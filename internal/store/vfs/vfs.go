@@ -62,8 +62,8 @@ type File interface {
 	// the fate of all writes since the last successful Sync is unknown. It must not be retried.
 	Sync() error
 
-	// Allocate reserves space up to a size, as far as the system can; reading
-	// reserved space yields zeros. The file's size becomes at least that.
+	// Allocate grows the file with zeros to at least a size, and reserves space for the new part as far as the system
+	// can. If the file system says that it cannot, the error matches errors.ErrUnsupported, and nothing has changed.
 	Allocate(size int64) error
 
 	// Truncate cuts the file, or grows it with zeros.

@@ -98,6 +98,7 @@ func (v *Volume) doubtLimit() {
 const (
 	smallestProbe = 16 << 10
 	liftedBytes   = 256 << 20 // a limit that leaves this much, and twice what it did, is forgotten until the next refusal
+	writtenProbe  = 64 << 20  // the same where a probe must write its bytes, while the log waits
 	probeInterval = 64        // calls of Probe after which a limit is checked although nobody lacks space
 )
 
@@ -111,7 +112,8 @@ type Demand struct {
 
 // Probe finds out how much space there is, by allocating a file of a name and removing it. It does so after a refusal, and
 // now and then while a limit is known: more often if the caller lacks space. Otherwise it only checks that the expected bytes
-// can be had, and those ahead if they are a small part of the volume.
+// can be had, and those ahead if they are a small part of the volume. Where nothing can be allocated it writes the file
+// instead, but never for such a check.
 //
 // Other writes may fail while a probe reaches a limit. One goroutine at a time may call Probe.
 func (v *Volume) Probe(name string, d Demand) {
@@ -135,7 +137,7 @@ func (v *Volume) Probe(name string, d Demand) {
 	found := v.limit
 	v.mu.Unlock()
 
-	switch got, err := v.allocateUpTo(name, goal); {
+	switch got, err := v.allocateUpTo(name, goal, isDoubted); {
 	case err == nil:
 		found = limit{}
 	case IsNoSpace(err):
@@ -162,21 +164,32 @@ func (v *Volume) isProbeDue(d Demand) (isDue, isDoubted bool) {
 }
 
 // allocateUpTo returns about how large a new file can get, and the error that has kept it below goal.
-func (v *Volume) allocateUpTo(name string, goal int64) (got int64, err error) {
+func (v *Volume) allocateUpTo(name string, goal int64, mayWrite bool) (got int64, err error) {
 	file, err := v.FS.Create(name)
 	if err != nil {
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, file.Close(), v.FS.Remove(name)) }()
+	grow := func(size int64) error {
+		if !mayWrite {
+			return file.Allocate(size)
+		}
+		isWritten, err := Reserve(file, size)
+		if isWritten {
+			goal = min(goal, writtenProbe)
+		}
+		return err
+	}
 	size := int64(0)
 	for got < goal && err == nil {
 		size = min(max(2*got, smallestProbe), goal)
-		if err = file.Allocate(size); err == nil {
+		if err = grow(size); err == nil {
 			got = size
 		}
 	}
 	for IsNoSpace(err) && size-got > max(got/32, smallestProbe/4) {
-		if middle := (got + size) / 2; file.Allocate(middle) == nil {
+		// A refused attempt may leave a size without the space.
+		if middle := (got + size) / 2; file.Truncate(got) == nil && grow(middle) == nil {
 			got = middle
 		} else {
 			size = middle
@@ -304,6 +317,14 @@ func (f *volumeFile) WritevAt(pieces [][]byte, offset int64) (int, error) {
 }
 
 func (f *volumeFile) Allocate(size int64) error { return f.noteEnd(size, f.File.Allocate(size)) }
+
+// Sync notes a refusal too, because NFS may accept a write for which it has no space.
+func (f *volumeFile) Sync() error {
+	if err := f.File.Sync(); err != nil {
+		return f.volume.note(0, err)
+	}
+	return nil
+}
 
 func (f *volumeFile) writeInPlace()          { WriteInPlace(f.File) }
 func (f *volumeFile) startWriting()          { StartWriting(f.File) }

@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"errors"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -72,4 +73,43 @@ func TestBusyVolumeChecksALimitThatHasRefusedAFile(t *testing.T) {
 	require.ErrorIs(t, file.Allocate(4<<20), ErrNoSpace)
 	volume.Probe("probe", Demand{IsBusy: true})
 	require.NoError(t, file.Allocate(4<<20))
+}
+
+// lateRefusals makes a disk behave like NFS without fallocate: it accepts any write, and refuses the sync once a quota is
+// exceeded. It returns a counter of the written bytes.
+func lateRefusals(disk *Memory, quota int64) (written *int64) {
+	written = new(int64)
+	disk.SetCapacity(1 << 40)
+	disk.Inject(func(op Op) error {
+		switch used, _ := disk.Used(); {
+		case op.Kind == OpAllocate:
+			return errors.ErrUnsupported
+		case op.Kind == OpSync && used > quota:
+			return ErrQuota
+		case op.Kind == OpWrite:
+			*written += op.Length
+		}
+		return nil
+	})
+	return written
+}
+
+func TestQuotaThatOnlyASyncReportsIsFound(t *testing.T) {
+	disk := NewMemory()
+	written := lateRefusals(disk, 300<<10)
+	volume := VolumeOf(disk, ".")
+	volume.Probe("probe", Demand{Ahead: 1 << 20})
+	require.Zero(t, *written, "without a refusal a probe is not worth its writes")
+
+	file, err := volume.Create("a")
+	require.NoError(t, err)
+	_, err = Reserve(file, 100<<10)
+	require.NoError(t, err)
+	_, err = Reserve(file, 400<<10)
+	require.ErrorIs(t, err, ErrQuota)
+	require.NoError(t, file.Truncate(100<<10))
+	for range 2 { // the second must not take the limit for lifted
+		volume.Probe("probe", Demand{LacksSpace: true})
+		require.InDelta(t, 196<<10, volume.Space(".").Free, 4<<10)
+	}
 }

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"errors"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -53,4 +54,30 @@ func TestMeasurementThatIsRefusedASpareShowsTheQuota(t *testing.T) {
 	used, _ := disk.Used()
 	disk.SetQuota(used)
 	require.Zero(t, log.MeasureSpace(false).Free)
+}
+
+// Without fallocate a file of the right size may have no space, and NFS may say so only in the sync of a batch.
+func TestLogWritesTheFilesThatItCannotAllocate(t *testing.T) {
+	disk, written := vfs.NewMemory(), map[string]int64{}
+	disk.SetCapacity(1 << 30)
+	disk.Inject(func(op vfs.Op) error {
+		switch used, _ := disk.Used(); {
+		case op.Kind == vfs.OpAllocate:
+			return errors.ErrUnsupported
+		case op.Kind == vfs.OpSync && used > 40<<10:
+			return vfs.ErrQuota
+		case op.Kind == vfs.OpWrite:
+			written[op.Name] += op.Length
+		}
+		return nil
+	})
+	log := openLog(t, disk, Options{SegmentBytes: 16 << 10, Inline: true, KeepsReserve: true})
+	require.GreaterOrEqual(t, written["log/"+fileName(1, spareSuffix)], log.active().size)
+	var err error
+	for err == nil {
+		err = appendNext(log, 1000)
+	}
+	require.ErrorIs(t, err, ErrNoSpace)
+	require.InDelta(t, 4<<10, log.MeasureSpace(true).Free, 4<<10)
+	require.NoError(t, log.Close())
 }

@@ -78,7 +78,7 @@ func (j *journal) makeSpare(number uint64, size int64) (spare, error) {
 		return spare{}, err
 	}
 	vfs.WriteInPlace(file)
-	err = file.Allocate(size)
+	_, err = vfs.Reserve(file, size)
 	if err == nil {
 		err = file.Sync()
 	}
@@ -124,7 +124,7 @@ func (j *journal) claimSpare(number uint64, size int64) (s spare, err error) {
 	}
 	if size > s.size {
 		s.size = size
-		if err := s.file.Allocate(size); err != nil {
+		if _, err := vfs.Reserve(s.file, size); err != nil {
 			return spare{}, errors.Join(err, j.dropSpare(s))
 		}
 	}
