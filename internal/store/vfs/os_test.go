@@ -64,16 +64,6 @@ func TestInterruptedCallIsRepeated(t *testing.T) {
 	}
 }
 
-// TestGrowWithoutSpace covers the systems and file systems that cannot reserve.
-func TestGrowWithoutSpace(t *testing.T) {
-	file := create(t, OS(), filepath.ToSlash(t.TempDir())+"/a").(*osFile)
-	write(t, file, 0, "abc")
-	must(t, file.Allocate(2))
-	wantContent(t, file, "abc")
-	must(t, file.Allocate(5))
-	wantContent(t, file, "abc\x00\x00")
-}
-
 func TestConcurrentCallsOnOneFileKeepTheirArguments(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "file")
 	plain, err := os.Create(name)

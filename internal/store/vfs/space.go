@@ -11,6 +11,7 @@ type Space struct {
 	Free, Total        int64
 	FreeInodes, Inodes int64 // both 0 if the file system has no fixed number
 	IsLimited          bool  // the system states more free space than it grants, see [Volume]
+	SharesBlocks       bool  // a copy of a file may share its written blocks, and no others
 }
 
 // NewFiles returns how many more files the volume has inodes for.

@@ -12,8 +12,8 @@ import (
 // enters it only if no further file can be had. That space is allocated, so it outlasts a restart and
 // whatever other programs write.
 
-// ErrNoSpace is returned by Append, with Options.KeepsReserve, if the volume has no space for a batch. Nothing was
-// written, and the call may be repeated.
+// ErrNoSpace is returned by Append, with Options.KeepsReserve, if the volume has no space for a batch. Nothing has
+// changed, and the call may be repeated.
 var ErrNoSpace = errors.New("the log is out of disk space")
 
 // Room describes the space of a log, in bytes. It is zero if the size of the volume is unknown.
@@ -61,7 +61,7 @@ func (j *journal) space() vfs.Space {
 	return j.fs.Space(j.dir)
 }
 
-// refusal returns the error of a batch for which no segment could be added.
+// refusal returns the error of a batch that has changed nothing, because a segment could not be added or written.
 func (j *journal) refusal(err error) error {
 	if j.options.KeepsReserve && vfs.IsNoSpace(err) {
 		return fmt.Errorf("%w: %w", ErrNoSpace, err)
@@ -129,6 +129,7 @@ func (j *journal) probe(d vfs.Demand) {
 	j.owesProbe.Store(false)
 	j.probedAt, d.Expected = j.next, j.expected.Swap(0)
 	j.volume.Probe(j.probeName, d)
+	j.renewBallast()
 }
 
 // fitReserve lowers the reserve once the volume has turned out smaller, because its files are smaller too.
@@ -200,5 +201,8 @@ func (j *journal) room(space vfs.Space) Room {
 	}
 	s := j.active()
 	r.Spare, r.Secured = next, max(s.size-s.filled, next-s.length())-sealBytes // a batch never spans two files
+	if j.lacksBlocks.Load() {
+		r.Secured = min(r.Secured, r.Reserve)
+	}
 	return r
 }

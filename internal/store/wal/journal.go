@@ -35,6 +35,7 @@ type journal struct {
 	elections  int64 // what a Shared adds to it for its keys
 	usualBatch int64 // a moving average of the sizes of batches; only a Shared keeps it
 	hasMarker  bool  // the file markerName exists
+	ballast    ballast
 
 	turn      chan struct{} // holds a value during an Append, a probe or Log.Shrink; guards the next two
 	mostFiles int64         // the largest Room.Files so far
@@ -57,6 +58,7 @@ type journal struct {
 	spareBytes  atomic.Int64          // the size of the file in spare; 0 if there is none
 	awaitsSpare atomic.Bool           // an Append needs the next file
 	shortage    atomic.Pointer[error] // why that file cannot be created yet
+	lacksBlocks atomic.Bool           // allocated space has refused a write since the ballast was renewed
 }
 
 // catalog is what a journal needs of the index that its records build.
@@ -116,6 +118,9 @@ func (j *journal) init(fs vfs.FS, dir string, options Options, lock io.Closer, c
 
 // start recovers the existing files, and creates those that a new log lacks.
 func (j *journal) start(replay replayer) error {
+	if err := j.openBallast(); err != nil {
+		return err
+	}
 	if err := j.recover(replay); err != nil {
 		return err
 	}
@@ -132,6 +137,7 @@ func (j *journal) start(replay replayer) error {
 	if err := j.createMarker(); err != nil {
 		return err
 	}
+	j.renewBallast()
 	j.startSpare()
 	return nil
 }
@@ -254,6 +260,9 @@ func (j *journal) release() error {
 	j.background.Wait()
 	j.remover.Wait()
 	err := j.dropSpares()
+	if j.ballast.file != nil {
+		err = errors.Join(err, j.ballast.file.Close())
+	}
 	for _, s := range append(j.removals, j.segments...) {
 		s.use.Lock()
 		err = errors.Join(err, s.file.Close())

@@ -343,6 +343,9 @@ func findHead(b []byte, from int) int {
 func (r *recovery) repair() error {
 	j := r.journal
 	for _, name := range r.spares {
+		if j.ballast.file != nil && name == fileName(ballastSpare, spareSuffix) {
+			continue
+		}
 		if err := j.fs.Remove(j.path(name)); err != nil {
 			return err
 		}
@@ -379,7 +382,7 @@ func (r *recovery) repairLast(s *segment) error {
 		return r.confirmLast(s)
 	}
 	end := r.end - r.padding // the write may be torn in its padding, where Scrub wants zeros
-	if _, err := s.file.WriteAt(make([]byte, r.padding+min(headBytes, s.size-r.end)), end); err != nil {
+	if err := r.journal.writeAt(s.file, make([]byte, r.padding+min(headBytes, s.size-r.end)), end); err != nil {
 		return err
 	}
 	for at := r.last; at > 0 && at < end; {
@@ -387,7 +390,7 @@ func (r *recovery) repairLast(s *segment) error {
 		if err != nil {
 			return err
 		}
-		if _, err := s.file.WriteAt(b, at); err != nil {
+		if err := r.journal.writeAt(s.file, b, at); err != nil {
 			return err
 		}
 		at += int64(len(b))
@@ -403,7 +406,7 @@ func (r *recovery) confirmLast(s *segment) error {
 	write := func(h head, offset int64) (checksum uint32, err error) {
 		b := make([]byte, headBytes)
 		checksum = h.encode(b, s.salt, offset)
-		if _, err := s.file.WriteAt(b, offset); err != nil {
+		if err := j.writeAt(s.file, b, offset); err != nil {
 			return 0, err
 		}
 		return checksum, s.file.Sync()

@@ -67,6 +67,11 @@ func (j *journal) switchSegment(size int64) error {
 	if err := old.checkName(); err != nil {
 		return err
 	}
+	if j.space().SharesBlocks { // a refused seal would fail the log, so its block is claimed first
+		if err := j.writeAt(old.file, zeros[:sealBytes], end); err != nil {
+			return j.refusal(err)
+		}
+	}
 	if err := j.addSegment(old.number+1, size); err != nil {
 		return err
 	}
@@ -103,6 +108,9 @@ func (j *journal) addSegment(number uint64, room int64) error {
 		header: h, name: j.path(fileName(number, segmentSuffix)), file: spare.file,
 		filled: h.length(), written: spare.written,
 	}
+	if err := j.writeAt(s.file, h.encode(), 0); err != nil {
+		return errors.Join(j.refusal(err), j.dropSpare(spare))
+	}
 	if err := j.installSegment(s, spare.name); err != nil {
 		return errors.Join(err, spare.file.Close())
 	}
@@ -114,12 +122,8 @@ func (j *journal) addSegment(number uint64, room int64) error {
 	return nil
 }
 
-// installSegment writes the header of a new segment, and then renames its spare file. Both steps are
-// durable.
+// installSegment syncs the header of a new segment, and then durably renames its spare file.
 func (j *journal) installSegment(s *segment, spare string) error {
-	if _, err := s.file.WriteAt(s.header.encode(), 0); err != nil {
-		return err
-	}
 	if err := s.file.Sync(); err != nil {
 		return err
 	}
@@ -135,7 +139,7 @@ func (j *journal) seal(s *segment, offset int64) error {
 	r := records{seal: true}
 	b := r.appendTo(make([]byte, headBytes, sealBytes))
 	j.nextHead(b[headBytes:], 0).encode(b, s.salt, offset)
-	if _, err := s.file.WriteAt(b[:sealBytes], offset); err != nil {
+	if err := j.writeAt(s.file, b[:sealBytes], offset); err != nil {
 		return err
 	}
 	return s.file.Sync()

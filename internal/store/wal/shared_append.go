@@ -81,6 +81,9 @@ func (s *Shared) appendAll(changes []Change) error {
 			s.stalled = len(changes) == 0
 			n, err = s.appendBatch(changes, u, u.withoutNewFile())
 		}
+		if errors.Is(err, ErrNoSpace) { // even the active segment has refused them
+			n, err = s.appendBatch(changes, u, allowance{})
+		}
 		if err != nil {
 			return s.fail(err)
 		}

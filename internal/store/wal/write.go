@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/raft/raft/internal/store/vfs"
 	"github.com/raft/raft/internal/wire/crc32c"
 )
 
@@ -39,7 +40,9 @@ func (j *journal) writeBatch() (int64, error) {
 			return 0, j.fail(err)
 		}
 	}
-	if err := j.writeAndSync(s, j.position); err != nil {
+	if err := j.writeAndSync(s, h.length()); errors.Is(err, ErrNoSpace) {
+		return 0, err
+	} else if err != nil {
 		return 0, j.fail(err)
 	}
 	if err := s.checkName(); err != nil {
@@ -92,11 +95,20 @@ func (j *journal) prewriteZeros(s *segment, end int64) []byte {
 	return zeros[:n]
 }
 
-// writeAndSync writes the pieces and syncs them.
-func (j *journal) writeAndSync(s *segment, offset int64) error {
-	_, err := s.file.WritevAt(j.pieces, offset)
+// writeAndSync writes the pieces, which begin with a batch of a length, and syncs them.
+func (j *journal) writeAndSync(s *segment, length int64) error {
+	var written int64
+	err := j.insist(func() error {
+		n, err := s.file.WritevAt(j.pieces, j.position)
+		if written = max(written, int64(n)); int64(n) >= length && vfs.IsNoSpace(err) {
+			return nil // only zeros were refused
+		}
+		return err
+	})
 	clear(j.pieces) // the bodies are the caller's
-	if err != nil {
+	if err = j.refusal(err); errors.Is(err, ErrNoSpace) {
+		return cmp.Or(j.undo(s, written), err)
+	} else if err != nil {
 		return err
 	}
 	return s.file.Sync()
