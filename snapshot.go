@@ -9,7 +9,12 @@ import (
 
 // TakeSnapshot makes sure that a snapshot covers everything that this member has applied. It returns the snapshot's
 // last index, once that is durable and the log compacted. It waits while a [DurableStateMachine] is streamed to a
-// follower. An error does not stop the node. If ctx ends, the snapshot is still taken.
+// follower. Its failure does not stop the node. If ctx ends, the snapshot is still taken.
+//
+// In a data directory it also erases the compacted commands from the log's files, and removes the snapshots from before them.
+// Config.TrailingEntries, and what a follower or a reader of the feed still needs, are not compacted. Backups, the files
+// that a repair or a recovery has set aside, and the free blocks of the disk keep what they have. The erasure may need space for one file of the
+// log. Without that the error matches [ErrDiskFull], and a later call completes it.
 func (n *Node) TakeSnapshot(ctx context.Context) (Index, error) { return n.replica.TakeSnapshot(ctx) }
 
 // SnapshotStore is where a [Storage] has the node keep its two newest snapshots, and one that is being received. It

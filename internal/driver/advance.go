@@ -200,6 +200,7 @@ func (d *Driver) handOut() {
 	d.writeReports()
 	w.Peers = d.UpdateAddresses()
 	d.removeUselessFiles()
+	w.Erases = d.state.BeginErasure(t, d.room.Compacted(), d.room.WriteWaits())
 	if len(d.commands.waiting) > 0 && d.findings().Bars(finding.Answers) { // their results would come from this node's state
 		d.failFrom(0, d.comparison.Refusal(t))
 	}

@@ -105,6 +105,11 @@ func (d *Driver) handle(event core.Event) {
 		d.state.NoteWritten(t, state.Written{})
 	case state.SnapshotRequested:
 		d.state.RequestSnapshot(t, e.Done)
+	case state.ErasureRequested:
+		d.state.RequestErasure(t, e.Done)
+	case state.Erased:
+		d.state.EndErasure(t, e.Err)
+		d.room.FilesChanged()
 	case state.BackupRequested:
 		d.state.RequestBackup(t, e.Target)
 	case compare.ChecksumComputed:

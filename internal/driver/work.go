@@ -31,6 +31,7 @@ type Work struct {
 	SpoolBytes   int                 // of that view; state.StreamSpooled must follow
 	ClosesStream bool                // state.StreamClosed must follow
 	Useless      *state.UselessFiles // to be removed
+	Erases       bool                // the compacted entries; state.Erased must follow
 	Rebuild      *state.RebuildJob
 	Piece        *restoring.Call // whose next piece is to be read
 

@@ -11,7 +11,7 @@
 //   - older_copy.go: how it finds that its log has lost writes, and gives up all replicas. state_check.go: how they wait for that.
 //   - damaged_log.go: how it starts on a log whose records are damaged.
 //   - label.go: what the log keeps about each group beside its hard state, tombstones too. label_writes.go: how that changes.
-//   - writer.go: one write and one sync for all replicas.
+//   - writer.go: one write and one sync for all replicas. erasure.go: how discarded entries leave the files.
 //   - offline.go: a host that does not run. adoption.go, restore.go: how that gets the data of a node, or of backups.
 //   - node_dirs.go: the directories of nodes that lie among the groups by mistake.
 //   - rosters.go: how hosts tell each other of their replicas. roster_findings.go: the second clusters and the poisoned groups that this shows.

@@ -7,7 +7,6 @@ import (
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
-	"github.com/raft/raft/internal/store/vfs"
 )
 
 // Create returns the tenant of a group, and starts one unless it is opening or serving. That one asks peers to admit it,
@@ -81,32 +80,41 @@ func (h *Host) start(t *Tenant) {
 }
 
 // Delete removes the replica of a group, which must have ended, and may block for long. It first makes a tombstone
-// durable, so that a crash leaves the whole replica or none.
+// durable, so that a crash leaves the whole replica or none. A further call erases what an error has left.
 func (h *Host) Delete(group proto.GroupID) error {
 	t, err := h.beginDeleting(group)
-	if t == nil {
+	if err != nil {
 		return err
 	}
-	tombstone := t.label.tombstone()
-	err = t.writeLabel(tombstone, true)
+	if t != nil {
+		err = h.remove(t)
+	} else if l, _ := h.label(group); l.state == labelDeleted { // Open has checked the labels
+		err = h.eraseDeleted(group, l.generation)
+	}
+	if err != nil {
+		return fmt.Errorf("raft: host %s cannot delete group %d: %w", h.settings.ID, group, store.WithDiskFull(store.DiskError(err)))
+	}
+	return nil
+}
+
+// remove replaces a tenant that is being deleted by its tombstone.
+func (h *Host) remove(t *Tenant) error {
+	err := t.writeLabel(t.label.tombstone(), true)
 	isDeleted := err == nil
 	if isDeleted {
 		t.withdraw()
-		err = vfs.RemoveAll(h.settings.FS, t.directory.Path) // the next start removes what remains
+		err = h.eraseDeleted(t.Group, t.label.generation)
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	t.state = stopped
 	if isDeleted {
-		h.setTenant(group, nil)
+		h.setTenant(t.Group, nil)
 		if !errors.Is(t.err, proto.ErrRemoved) { // its leader may take a moment to send a heartbeat
-			h.noteMissed(group)
+			h.noteMissed(t.Group)
 		}
 	}
-	if err != nil {
-		return fmt.Errorf("raft: host %s cannot delete group %d: %w", h.settings.ID, group, store.DiskError(err))
-	}
-	return nil
+	return err
 }
 
 // beginDeleting returns the tenant to delete, or nil if there is none or it cannot be deleted.

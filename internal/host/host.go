@@ -175,6 +175,7 @@ func (h *Host) load() error {
 	if owner != nil && proto.NodeID(owner) != id {
 		return fmt.Errorf("it is the directory of host %s: each host needs its own", owner)
 	}
+	var deleted []uint64
 	for _, key := range h.log.Keys() {
 		l, err := h.label(proto.GroupID(key))
 		if err != nil {
@@ -183,6 +184,9 @@ func (h *Host) load() error {
 		h.countLog(key)
 		if l.hasReplica() {
 			h.setTenant(proto.GroupID(key), h.newTenant(proto.GroupID(key), l, byStart))
+		}
+		if l.state == labelDeleted {
+			deleted = append(deleted, key)
 		}
 		if l.outdated != (identity{}) {
 			h.outdated[proto.GroupID(key)] = l.outdated
@@ -193,7 +197,10 @@ func (h *Host) load() error {
 			return err
 		}
 	}
-	return h.removeDeletedDirs()
+	if err := h.removeDeletedDirs(); err != nil {
+		return err
+	}
+	return h.resumeErasures(deleted)
 }
 
 // label returns the durable label of a group.

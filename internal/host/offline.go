@@ -2,6 +2,7 @@ package host
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"path"
@@ -149,6 +150,11 @@ func (o *Offline) Save(batch proto.SaveBatch) error {
 
 // ShrinkLog does nothing, because no replica runs.
 func (*Offline) ShrinkLog() {}
+
+// EraseLog implements [store.LogWriter].
+func (o *Offline) EraseLog(ctx context.Context) error {
+	return o.log.Erase(ctx, wal.Unguarded, store.BlankEntries, uint64(o.group))
+}
 
 // MeasureLog implements [store.LogWriter].
 func (o *Offline) MeasureLog(release bool) wal.Room { return o.log.MeasureSpace(release) }

@@ -113,9 +113,13 @@ func (r *Replica) Resolve(ctx context.Context, id proto.EntryID) (committed bool
 	return at > 0, err
 }
 
-// TakeSnapshot takes a snapshot, and returns its last index.
+// TakeSnapshot takes a snapshot, erases the entries that are compacted then, and returns its last index.
 func (r *Replica) TakeSnapshot(ctx context.Context) (proto.Index, error) {
-	return r.ask(ctx, func(done part.Done) func() { return r.await(state.SnapshotRequested{Done: done}, done, nil) })
+	index, err := r.ask(ctx, func(done part.Done) func() { return r.await(state.SnapshotRequested{Done: done}, done, nil) })
+	if err == nil {
+		_, err = r.ask(ctx, func(done part.Done) func() { return r.await(state.ErasureRequested{Done: done}, done, nil) })
+	}
+	return index, err
 }
 
 // HandOver transfers leadership before the replica stops, if it leads and another voter can take over. After an error

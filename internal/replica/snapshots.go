@@ -32,6 +32,9 @@ func (r *Replica) executeSnapshotWork(w *driver.Work) {
 	if w.Useless != nil {
 		r.removeUseless(*w.Useless)
 	}
+	if w.Erases {
+		r.env.Run(Job{JobSpace, func() core.Event { return state.Erased{Err: store.Erase(r.jobs, r.storage)} }})
+	}
 	for _, peer := range w.Closes {
 		if raw := r.snapshots.Detach(peer); raw != nil {
 			r.closeSent(raw)

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"context"
 	"errors"
 
 	proto "github.com/raft/raft/internal/proto"
@@ -78,6 +79,8 @@ func (s *DiskStorage) files() LogFiles { return s.log }
 func (s *DiskStorage) measureLog(release bool) wal.Room { return s.log.MeasureSpace(release) }
 
 func (s *DiskStorage) shrinkLog() { s.log.Shrink() }
+
+func (s *DiskStorage) eraseLog(ctx context.Context) error { return s.log.Erase(ctx, BlankEntries) }
 
 // Close marks the log as complete and releases the directory.
 func (s *DiskStorage) Close() error { return DiskError(s.log.Close()) }

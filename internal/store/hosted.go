@@ -1,6 +1,8 @@
 package store
 
 import (
+	"context"
+
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store/snapshot"
 	"github.com/raft/raft/internal/store/vfs"
@@ -20,6 +22,7 @@ type LogWriter interface {
 	Save(proto.SaveBatch) error
 	MeasureLog(release bool) wal.Room
 	ShrinkLog()
+	EraseLog(context.Context) error
 }
 
 // NewHostedStorage returns the storage of a group. Of the options, which are those of the log, the snapshots follow
@@ -50,6 +53,8 @@ func (s *HostedStorage) files() LogFiles { return s.log }
 func (s *HostedStorage) measureLog(release bool) wal.Room { return s.MeasureLog(release) }
 
 func (s *HostedStorage) shrinkLog() { s.ShrinkLog() }
+
+func (s *HostedStorage) eraseLog(ctx context.Context) error { return s.EraseLog(ctx) }
 
 // hostedLog is one group's part of a shared log.
 type hostedLog struct {

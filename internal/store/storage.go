@@ -1,6 +1,8 @@
 package store
 
 import (
+	"context"
+
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store/vfs"
 	"github.com/raft/raft/internal/store/wal"
@@ -35,6 +37,7 @@ type onDisk interface {
 	files() LogFiles
 	measureLog(release bool) wal.Room
 	shrinkLog()
+	eraseLog(context.Context) error
 }
 
 // IsOnDisk reports whether a storage is in a data directory. A wrapper around it is not.

@@ -58,3 +58,6 @@ func (r *Room) NoteSaved(t *part.Turn) (compacted proto.Index) {
 	r.compacted = cmp.Or(compacted, t.Log().SubmittedCompaction())
 	return compacted
 }
+
+// Compacted returns up to where the log on the disk is compacted.
+func (r *Room) Compacted() proto.Index { return r.compacted }

@@ -3,7 +3,7 @@
 //
 //   - tasks.go: the applier's next task. restore.go: how the state is replaced. old.go: when that of an earlier replica may go.
 //   - view.go: the table of all that uses the view. snapshots.go, stream.go, rebuild.go: those uses.
-//   - claims.go: how far the log is compacted. durable.go: the files of a DurableStateMachine.
+//   - claims.go: how far the log is compacted. erasure.go: when those entries leave the files. durable.go: the files of a DurableStateMachine.
 package state
 
 import (
@@ -27,6 +27,7 @@ type Owner struct {
 	view    view
 	stream  stream
 	durable durable
+	erasure erasure
 
 	size     uint64      // of the newest snapshot
 	last     part.Mark   // what that covers, or what the state machine has made durable
@@ -146,6 +147,7 @@ func (o *Owner) isAhead(t *part.Turn) bool { return t.Applied < o.kept || t.Appl
 // Stop ends all waits.
 func (o *Owner) Stop(t *part.Turn, err error) {
 	o.endWaits(t, err)
+	o.erasure.end(t, len(o.erasure.waiters), err)
 	if o.view.backup != nil {
 		t.End(o.view.backup.End, 0, err)
 	}

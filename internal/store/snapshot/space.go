@@ -3,6 +3,7 @@ package snapshot
 import (
 	"context"
 	"errors"
+	iofs "io/fs"
 
 	"github.com/raft/raft/internal/store/vfs"
 )
@@ -56,11 +57,33 @@ func (s *Store) DropOlder(ctx context.Context, than ID) error {
 
 // RemoveOlder removes the snapshots that are older than an entry. The removals need not be durable. It hurries once ctx has ended.
 func (s *Store) RemoveOlder(ctx context.Context, than ID) error {
+	s.removing.RLock()
+	defer s.removing.RUnlock()
 	retired, err := s.unlistOlder(than)
 	if retired == "" {
 		return err
 	}
 	return errors.Join(err, vfs.VolumeOf(s.fs, s.dir).RemoveInSteps(ctx, s.path(retired), s.options.SyncBytes))
+}
+
+// EraseBefore durably removes the checkpoint and the snapshots from before an entry, except for the newest snapshot. It removes
+// none unless that one is intact.
+func (s *Store) EraseBefore(ctx context.Context, index uint64) error {
+	if files := s.List(); len(files) > 1 && files[len(files)-1].Index < index {
+		newest := files[0].ID
+		if err := s.Verify(ctx, newest); err != nil && !errors.Is(err, iofs.ErrNotExist) {
+			return err
+		}
+		if err := s.RemoveOlder(ctx, ID{Index: min(index, newest.Index)}); err != nil {
+			return err
+		}
+	}
+	if err := s.RemoveCheckpointBefore(index); err != nil {
+		return err
+	}
+	s.removing.Lock() // another call may still be cutting a file
+	defer s.removing.Unlock()
+	return s.fs.SyncDir(s.dir)
 }
 
 // unlistOlder removes those snapshots, except for one that may be removed in steps. It returns the new name of that, or "".

@@ -100,6 +100,8 @@ type Store struct {
 
 	naming sync.Mutex // held while a file is renamed and older ones are removed
 
+	removing sync.RWMutex // held for reading while RemoveOlder runs
+
 	checkpointing sync.Mutex // held while the checkpoint is read or changed
 	checkpoint    ID         // as it was last read or written; zero: none
 

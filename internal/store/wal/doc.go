@@ -16,7 +16,7 @@
 // directory does the same for the names in it. A crash may keep any sectors of an unsynced write, in any
 // order, whole or torn. Such a write does not damage neighbouring bytes. After a failed sync the fate of
 // the unsynced bytes is unknown, even if a later sync succeeds. So the log writes nothing after a failed
-// sync.
+// sync. A write may find no space although that is allocated: refused_write.go says what the log does then.
 //
 // Another program may delete, move or replace an open file. So after its sync an Append
 // checks that the name of the segment still leads to the file that it wrote.
@@ -194,4 +194,15 @@
 // A damaged body in a batch that is known to have been durable harms only its key, and only while the key
 // keeps those entries. Cleaning records such entries as lost. If the last complete batch has a damaged body,
 // recovery adds an empty batch, so that the evidence outlasts the repair.
+//
+// # Erasure
+//
+// Discarded entries stay in the files until Erase is called. It turns each body that is no longer needed into zeros, and four bytes
+// that restore its checksum. In a run that keeps some entries the caller blanks the compacted ones, and the checksum is
+// restored likewise. So no head or record changes, and the format is the same. An empty batch comes first, because the
+// batches before it must not pass for torn any more.
+//
+// A [Log] takes a torn body for damage, so it copies the segment and renames the copy over it. A [Shared] overwrites dead bodies
+// in place, after it has relocated a run that keeps some entries. Both indexes list the dead bodies, at 12 bytes each,
+// so an erasure reads no others. At last it clears the spares, and what follows the batches in a file that was recycled or recovered.
 package wal

@@ -120,7 +120,7 @@ func (j *journal) probe(d vfs.Demand) {
 	j.mu.RLock()
 	isRemoving := j.removing
 	j.mu.RUnlock()
-	if isRemoving || j.appendError() != nil {
+	if isRemoving || j.Err() != nil {
 		return
 	}
 	if files := j.room(vfs.Space{}).Files; files > j.mostFiles {
@@ -147,9 +147,12 @@ const preparing = -1
 // MeasureSpace returns the space of the log. It first makes a spare if one is due and missing, because an earlier
 // attempt has found no space. With release it removes recycled files. It may be called from any goroutine, one at a time.
 func (j *journal) MeasureSpace(release bool) Room {
-	for release && j.room(vfs.Space{}).Recycled > 0 {
-		s, _ := j.claimRecycled()
-		_ = j.dropSpare(s) // the next Open removes what is left
+	if release && j.releasing.TryLock() { // otherwise the next call does it
+		for j.room(vfs.Space{}).Recycled > 0 {
+			s, _ := j.claimRecycled()
+			_ = j.dropSpare(s) // the next Open removes what is left
+		}
+		j.releasing.Unlock()
 	}
 	j.probeSoon(release)
 	space := j.space()

@@ -15,8 +15,9 @@ type index struct {
 // indexedSegment is a segment and the entries in it.
 type indexedSegment struct {
 	*segment
-	end   uint64 // the last index of the log as of this segment's last entry
-	spans []span // the runs in this segment that were not replaced, in order
+	end   uint64     // the last index of the log as of this segment's last entry
+	spans []span     // the runs in this segment that were not replaced, in order
+	dead  []deadBody // of the other runs and the compacted ones, until they are erased
 }
 
 // span is a run of entries in a segment.
@@ -71,7 +72,7 @@ func (x *index) truncate(last uint64) {
 		}
 		s.end = last
 		for len(s.spans) > 0 && s.spans[len(s.spans)-1].first > last {
-			s.spans = s.spans[:len(s.spans)-1]
+			s.spans, s.dead = s.spans[:len(s.spans)-1], appendDead(s.dead, s.spans[len(s.spans)-1])
 		}
 		if n := len(s.spans); n > 0 && s.spans[n-1].last() > last {
 			s.spans[n-1].count = uint32(last - s.spans[n-1].first + 1)
@@ -83,7 +84,9 @@ func (x *index) truncate(last uint64) {
 func (x *index) compact(to Position) {
 	x.outline.compact(to)
 	for _, s := range x.segments {
-		s.spans = s.spans[sort.Search(len(s.spans), func(n int) bool { return s.spans[n].last() > to.Index }):]
+		for len(s.spans) > 0 && s.spans[0].last() <= to.Index {
+			s.spans, s.dead = s.spans[1:], appendDead(s.dead, s.spans[0])
+		}
 	}
 }
 

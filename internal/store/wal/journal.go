@@ -37,12 +37,15 @@ type journal struct {
 	hasMarker  bool  // the file markerName exists
 	ballast    ballast
 
-	turn      chan struct{} // holds a value during an Append, a probe or Log.Shrink; guards the next two
+	turn      chan struct{} // holds a value during an Append, a probe, Log.Shrink or a step of an erasure; guards the next two
 	mostFiles int64         // the largest Room.Files so far
 	probedAt  uint64        // next, at the last probe
 	owesProbe atomic.Bool
 	expected  atomic.Int64 // see ExpectGrowth
 	probeName string       // of the file that a probe allocates
+
+	erasing   chan struct{} // holds a value during an erasure
+	releasing sync.Mutex    // held while recycled files are removed or cleared
 
 	mu       sync.RWMutex // never held for I/O; also guards the catalog
 	segments []*segment   // oldest first; written by the goroutine that appends
@@ -109,6 +112,7 @@ func (j *journal) lockDir(fs vfs.FS, dir string, options Options, c catalog) err
 
 func (j *journal) init(fs vfs.FS, dir string, options Options, lock io.Closer, c catalog) {
 	*j = journal{fs: fs, dir: dir, options: options, lock: lock, catalog: c, next: 1, closing: make(chan struct{}), turn: make(chan struct{}, 1)}
+	j.erasing = make(chan struct{}, 1)
 	if options.KeepsReserve {
 		j.volume = vfs.VolumeOf(fs, dir)
 		j.probeName = j.path(fileName(probeSpare, spareSuffix))
@@ -175,8 +179,8 @@ func systemRandom() uint64 {
 	return binary.BigEndian.Uint64(b[:])
 }
 
-// appendError returns the error that prevents appending, or nil.
-func (j *journal) appendError() error {
+// Err returns the error that prevents appending, or nil. It is for the goroutine that appends.
+func (j *journal) Err() error {
 	j.mu.RLock()
 	defer j.mu.RUnlock()
 	return cmp.Or(j.failed, j.removeErr)
@@ -200,7 +204,10 @@ func (j *journal) CheckName() error {
 		return j.active()
 	}
 	s := active()
-	if err := s.checkName(); s == active() { // otherwise compaction may have removed it
+	s.use.RLock() // an erasure may replace the file
+	err := s.checkName()
+	s.use.RUnlock()
+	if s == active() { // otherwise compaction may have removed it
 		return err
 	}
 	return nil
@@ -231,7 +238,7 @@ func (j *journal) Close() error {
 	j.CancelWaits()
 	j.turn <- struct{}{}
 	defer j.endTurn()
-	err := j.appendError()
+	err := j.Err()
 	if err == nil {
 		j.beginBatch()
 		_, err = j.writeBatch()

@@ -143,7 +143,7 @@ func (r *recovery) replay(number uint64, isLast bool) error {
 			break
 		}
 	}
-	j.position, s.filled = r.end, r.end
+	j.position, s.filled, s.stale = r.end, r.end, s.size
 	if isLast {
 		return r.checkTail(s)
 	}

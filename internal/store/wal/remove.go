@@ -29,7 +29,7 @@ func (j *journal) removeAll() {
 			j.mu.Unlock()
 			return
 		}
-		s, keeps := j.removals[0], len(j.recycled) < maxRecycled
+		s, keeps := j.removals[0], len(j.recycled) < maxRecycled && len(j.erasing) == 0
 		j.mu.Unlock()
 
 		err := j.removeOne(s, keeps && !s.isDamaged.Load() && s.size == j.options.SegmentBytes)
@@ -71,6 +71,6 @@ func (j *journal) removeOne(s *segment, keep bool) error {
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.recycled = append(j.recycled, spare{name, s.file, s.size, s.size})
+	j.recycled = append(j.recycled, spare{name: name, file: s.file, size: s.size, written: s.size, stale: s.size})
 	return nil
 }

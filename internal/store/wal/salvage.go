@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"bytes"
 	"io"
 	"slices"
 
@@ -57,16 +58,22 @@ func Damage(fs vfs.FS, dir string) (found []error) {
 }
 
 // UpToDamage returns the log as it was before its first damaged batch. The caller may only read it, and
-// must abandon it. Entries before its first segment count as compacted.
+// must abandon it. Entries before its first segment count as compacted, and so do those that were erased.
 func UpToDamage(fs vfs.FS, dir string) *Log {
 	l, _ := replayPart(fs, dir, segmentNumbers(fs, dir))
 	x := &l.index
 	absent := x.last.Index
 	for _, s := range x.segments {
-		if len(s.spans) > 0 {
-			absent = min(absent, s.spans[0].first-1)
+		if i := slices.IndexFunc(s.spans, s.isUnerased); i >= 0 {
+			absent = min(absent, s.spans[i].first-1)
+			break
 		}
 	}
 	x.compacted.Index = max(x.compacted.Index, absent)
 	return l
+}
+
+func (s *segment) isUnerased(run span) bool {
+	body := make([]byte, run.length)
+	return len(body) <= 4 || s.readAt(body, int64(run.offset)) != nil || !bytes.Equal(body, run.body().blank())
 }

@@ -20,11 +20,13 @@ type segment struct {
 	// written is the offset up to which the file is known to have been written before.
 	// The appending goroutine owns it.
 	written int64
+	// stale is the offset up to which the file may hold bytes of an earlier use, or of a torn write. That goroutine owns it too.
+	stale int64
 
 	isDamaged atomic.Bool // a read or a scrub has found that
 
 	// use is held for reading while the file is read, and for writing while it is
-	// closed.
+	// closed or replaced.
 	use sync.RWMutex
 }
 
@@ -106,7 +108,7 @@ func (j *journal) addSegment(number uint64, room int64) error {
 	h.size = spare.size
 	s := &segment{
 		header: h, name: j.path(fileName(number, segmentSuffix)), file: spare.file,
-		filled: h.length(), written: spare.written,
+		filled: h.length(), written: spare.written, stale: spare.stale,
 	}
 	if err := j.writeAt(s.file, h.encode(), 0); err != nil {
 		return errors.Join(j.refusal(err), j.dropSpare(spare))

@@ -51,11 +51,9 @@ type draft struct {
 // A change that is refused gets an Err, and the others are written. An error of Append is a failure of the
 // whole log: the fate of the changes is unknown, and all further appends fail.
 func (s *Shared) Append(changes []Change) error {
-	if s.volume != nil {
-		s.beginAppend()
-		defer s.endTurn()
-	}
-	if err := s.appendError(); err != nil {
+	s.beginAppend()
+	defer s.endTurn()
+	if err := s.Err(); err != nil {
 		return err
 	}
 	if s.waits && len(changes) == 0 {
@@ -151,7 +149,7 @@ func (s *Shared) writeAndApply() error {
 func (s *Shared) SetOwner(owner []byte) error {
 	s.beginAppend()
 	defer s.endTurn()
-	if err := s.appendError(); err != nil {
+	if err := s.Err(); err != nil {
 		return err
 	}
 	if len(owner) > maxOwnerBytes {

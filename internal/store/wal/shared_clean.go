@@ -33,7 +33,7 @@ const (
 
 // NeedsCleaning reports whether Append(nil) would make progress. It is false while cleaning lacks space.
 func (s *Shared) NeedsCleaning() bool {
-	return s.appendError() == nil && !s.waits && (s.shrinks.Load() || !s.stalled && (s.active().isDamaged.Load() || s.canStep(s.measure())))
+	return s.Err() == nil && !s.waits && (s.shrinks.Load() || !s.stalled && (s.active().isDamaged.Load() || s.canStep(s.measure())))
 }
 
 // canStep reports whether a batch without changes would clean.

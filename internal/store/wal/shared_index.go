@@ -41,6 +41,8 @@ type sharedSegment struct {
 	dead int64
 	// longest is the size of its largest body, label or state.
 	longest int64
+	// deadBodies has those of each key, until they are erased.
+	deadBodies map[uint64][]deadBody
 }
 
 func (s *segment) id() segmentID { return segmentID(s.number) }
@@ -78,7 +80,7 @@ func fieldCost(field []byte) int64 { return keyRecordBytes + int64(fieldBytes(fi
 func (x *sharedIndex) base() base { return base{summary{state: x.owner}, x.first} }
 
 func (x *sharedIndex) addSegment(s *segment) {
-	x.segments = append(x.segments, &sharedSegment{segment: s})
+	x.segments = append(x.segments, &sharedSegment{segment: s, deadBodies: map[uint64][]deadBody{}})
 }
 
 func (x *sharedIndex) segment(id segmentID) *sharedSegment { return x.segments[id-x.segments[0].id()] }
@@ -279,7 +281,9 @@ func (x *sharedIndex) dropSpans(k *keyLog, from, to int) {
 func (x *sharedIndex) release(k *keyLog, dropped []span) {
 	for _, s := range dropped {
 		x.count(k, s, -1)
-		x.segment(s.segment).dead += keyRunBytes + int64(s.length)
+		in := x.segment(s.segment)
+		in.dead += keyRunBytes + int64(s.length)
+		in.deadBodies[k.key] = appendDead(in.deadBodies[k.key], s)
 	}
 	low, _ := k.findDamage(dropped[0].first)
 	high, _ := k.findDamage(dropped[len(dropped)-1].first + 1)

@@ -78,7 +78,7 @@ func (l *Log) Shrink() {
 	}
 	defer l.endTurn()
 	space := l.space()
-	if l.appendError() != nil || !l.isOutsized(l.active(), space) {
+	if l.Err() != nil || !l.isOutsized(l.active(), space) {
 		return
 	}
 	l.releaseSpares()

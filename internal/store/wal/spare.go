@@ -14,6 +14,7 @@ type spare struct {
 	file    vfs.File // nil: there is none
 	size    int64
 	written int64 // the offset up to which the file is known to have been written before
+	stale   int64 // the offset up to which it may hold entries of a removed segment
 }
 
 // startSpare prepares a file for the next segment in the background.
@@ -85,7 +86,7 @@ func (j *journal) makeSpare(number uint64, size int64) (spare, error) {
 	if err != nil {
 		return spare{}, errors.Join(err, file.Close(), j.fs.Remove(name))
 	}
-	return spare{name, file, size, 0}, nil
+	return spare{name: name, file: file, size: size}, nil
 }
 
 // claimRecycled returns the file of a removed segment.

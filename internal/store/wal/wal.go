@@ -113,11 +113,9 @@ func (l *Log) Contents() Contents {
 // After an error from the disk all further appends fail, because the fate of the bytes is unknown until
 // the log is opened again. A batch that does not fit the log is also an error, but changes nothing.
 func (l *Log) Append(b Batch) error {
-	if l.volume != nil {
-		l.beginAppend()
-		defer l.endTurn()
-	}
-	if err := l.appendError(); err != nil {
+	l.beginAppend()
+	defer l.endTurn()
+	if err := l.Err(); err != nil {
 		return err
 	}
 	if err := l.leaveDamagedSegment(); err != nil {

@@ -3,7 +3,10 @@
 // 512 MiB.
 package crc32c
 
-import "hash/crc32"
+import (
+	"encoding/binary"
+	"hash/crc32"
+)
 
 // Table is the table of CRC-32C.
 var Table = crc32.MakeTable(crc32.Castagnoli)
@@ -67,3 +70,14 @@ func product(a, b uint32) (p uint32) {
 	}
 	return p
 }
+
+// Force changes the four bytes at an offset, so that b has a checksum. b may have any length.
+func Force(b []byte, at int, sum uint32) {
+	difference := Checksum(b) ^ sum
+	for n := len(b) - at; n > 0; n -= longestShift {
+		difference = shift(difference, -min(n, longestShift))
+	}
+	binary.LittleEndian.PutUint32(b[at:], binary.LittleEndian.Uint32(b[at:])^difference)
+}
+
+const longestShift = 1 << 28
