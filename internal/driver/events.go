@@ -106,6 +106,7 @@ func (d *Driver) handle(event core.Event) {
 	case state.SnapshotRequested:
 		d.state.RequestSnapshot(t, e.Done)
 	case state.ErasureRequested:
+		d.trimCovered() // the snapshot may be older than the end of a claim, or than the settings
 		d.state.RequestErasure(t, e.Done)
 	case state.Erased:
 		d.state.EndErasure(t, e.Err)

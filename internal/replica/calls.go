@@ -14,6 +14,7 @@ import (
 	"github.com/raft/raft/internal/driver/state"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store"
 )
 
 // Calls that block. Package raft documents those that it passes on, and any goroutine may make them.
@@ -119,7 +120,7 @@ func (r *Replica) TakeSnapshot(ctx context.Context) (proto.Index, error) {
 	if err == nil {
 		_, err = r.ask(ctx, func(done part.Done) func() { return r.await(state.ErasureRequested{Done: done}, done, nil) })
 	}
-	return index, err
+	return index, store.WithDiskFull(err)
 }
 
 // HandOver transfers leadership before the replica stops, if it leads and another voter can take over. After an error

@@ -21,7 +21,7 @@ func Erase(ctx context.Context, storage Storage) error {
 	if err == nil {
 		err = disk.eraseLog(ctx)
 	}
-	return WithDiskFull(DiskError(err))
+	return DiskError(err)
 }
 
 // blankKind is the kind of an entry that was erased beside others in its run. No node applies an entry of that kind.

@@ -25,5 +25,12 @@ func FuzzChecksums(f *testing.F) {
 		assert.Equal(t, sum, Checksum(b))
 		assert.Equal(t, sum, Extend(Join(Checksum(before), Checksum(part), len(part)), after))
 		assert.Equal(t, Checksum(part), Cut(b, sum, from, to))
+		if len(b)-from >= 4 {
+			forced := bytes.Clone(b)
+			Force(forced, from, uint32(to))
+			assert.Equal(t, uint32(to), Checksum(forced))
+			copy(forced[from:from+4], b[from:])
+			assert.Equal(t, b, forced)
+		}
 	})
 }

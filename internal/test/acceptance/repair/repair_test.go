@@ -219,6 +219,7 @@ func TestScrubbingReports(t *testing.T) {
 		c := fixture.StartFilled(t, 3, fixture.Repairing(t, fixture.FrequentSnapshots,
 			func(config *raft.Config) { config.Repair, config.ScrubInterval = config.ID == "c", 0 }))
 		older := c.NewestFile("c", fixture.SnapshotFiles)
+		require.NoError(t, c.Node("c").Tune(func(config *raft.Config) { config.TrailingEntries = 100 })) // so that it stays
 		_, err := c.Node("c").TakeSnapshot(t.Context())
 		require.NoError(t, err)
 		require.Nil(t, c.Status("b").Scrub)

@@ -62,6 +62,21 @@ func TestDeletedSecretLeavesTheDataDirectory(t *testing.T) {
 	})
 }
 
+func TestSnapshotThatExistsErasesWhatIsNoLongerTrailing(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startOnVolumes(t, 1, fixture.Options{})
+		for _, command := range []string{"key=" + secret, "key", "other=1"} {
+			c.Propose("a", command)
+		}
+		c.TakeSnapshot("a")
+		require.Contains(t, fmt.Sprintf("%s", c.volumes["a"].Files()), secret)
+		require.NoError(t, c.Node("a").Tune(func(config *raft.Config) { config.TrailingEntries = 1 }))
+		c.TakeSnapshot("a")
+		require.NotContains(t, fmt.Sprintf("%s", c.volumes["a"].Files()), secret)
+	})
+}
+
 func TestErasureOnAFullDiskSaysSo(t *testing.T) {
 	fixture.PlainOnly(t, "a host erases in place")
 	t.Parallel()
