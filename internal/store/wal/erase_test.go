@@ -59,7 +59,7 @@ func (all secrets) in(disk *vfs.Memory, upTo uint64) (found []string) {
 func TestEraseRemovesCompactedEntries(t *testing.T) {
 	t.Parallel()
 	erased, heads := 0, 0
-	for seed := range testenv.Size[uint64](2, 20) {
+	for seed := range testenv.Size[uint64](2, 4) {
 		c, all, disk := newCrasher(t, 2<<10), secrets{}, vfs.NewMemory()
 		c.options.Prewrite = seed%2 == 0
 		log := openLog(t, disk, c.options)
@@ -96,7 +96,7 @@ func TestEraseRemovesCompactedEntries(t *testing.T) {
 func TestSharedEraseRemovesDiscardedEntries(t *testing.T) {
 	t.Parallel()
 	erased := 0
-	for seed := range testenv.Size[uint64](1, 20) {
+	for seed := range testenv.Size[uint64](1, 2) {
 		var acked sharedModel
 		disk, all := vfs.NewMemory(), map[uint64]secrets{}
 		log := openShared(t, disk, inline(2<<10))

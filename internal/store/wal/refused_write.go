@@ -67,7 +67,7 @@ func (j *journal) renewBallast() {
 	}
 }
 
-// insist repeats unsynced writes while they find no space, and the ballast has some to give.
+// insist repeats a write or a rename while it finds no space, and the ballast has some to give.
 func (j *journal) insist(write func() error) error {
 	for b := &j.ballast; ; {
 		err := write()

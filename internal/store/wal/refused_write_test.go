@@ -134,6 +134,27 @@ func TestRefusedWriteIsUndone(t *testing.T) {
 	require.Greater(t, log.active().number, uint64(2))
 }
 
+// On a full XFS a rename fails if the directory would need another block.
+func TestLogOutlastsARefusedRename(t *testing.T) {
+	t.Parallel()
+	options := Options{SegmentBytes: 2 << 10, Inline: true, KeepsReserve: true}
+	log, disk := openOnVolume(t, 1<<20, options)
+	fillTo(t, log, 3, 99)
+	disk.Inject(func(op vfs.Op) error {
+		if op.Kind == vfs.OpRename {
+			return vfs.ErrNoSpace
+		}
+		return nil
+	})
+	require.NoError(t, log.Append(Batch{Compact: log.Contents().Last}))
+	require.Len(t, segmentsOf(disk.Files()), 1)
+	require.ErrorIs(t, appendNext(log, 1800), ErrNoSpace)
+	disk.Inject(nil)
+	require.NoError(t, appendNext(log, 1800))
+	require.NoError(t, log.Close())
+	require.NoError(t, openLog(t, disk, options).Close())
+}
+
 func TestSharedLogOutlastsARefusedWrite(t *testing.T) {
 	t.Parallel()
 	disk := newSharingDisk()

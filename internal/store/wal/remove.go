@@ -54,7 +54,9 @@ func (j *journal) removeOne(s *segment, keep bool) error {
 	var err error
 	if keep = keep && !s.file.Lost(s.name, s.size); keep {
 		err = j.fs.Rename(s.name, name)
-	} else {
+		keep = !vfs.IsNoSpace(err) // the longer name may need a block
+	}
+	if !keep {
 		err = vfs.RemoveIfExists(j.fs, s.name)
 	}
 	if err == nil {

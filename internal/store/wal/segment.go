@@ -110,11 +110,8 @@ func (j *journal) addSegment(number uint64, room int64) error {
 		header: h, name: j.path(fileName(number, segmentSuffix)), file: spare.file,
 		filled: h.length(), written: spare.written, stale: spare.stale,
 	}
-	if err := j.writeAt(s.file, h.encode(), 0); err != nil {
-		return errors.Join(j.refusal(err), j.dropSpare(spare))
-	}
 	if err := j.installSegment(s, spare.name); err != nil {
-		return errors.Join(err, spare.file.Close())
+		return errors.Join(err, j.dropSpare(spare))
 	}
 	j.mu.Lock()
 	j.segments = append(j.segments, s)
@@ -124,13 +121,17 @@ func (j *journal) addSegment(number uint64, room int64) error {
 	return nil
 }
 
-// installSegment syncs the header of a new segment, and then durably renames its spare file.
+// installSegment writes the header of a new segment, and then renames its spare file. Both steps are
+// durable. If either finds no space, the log has not changed.
 func (j *journal) installSegment(s *segment, spare string) error {
+	if err := j.writeAt(s.file, s.header.encode(), 0); err != nil {
+		return j.refusal(err)
+	}
 	if err := s.file.Sync(); err != nil {
 		return err
 	}
-	if err := j.fs.Rename(spare, s.name); err != nil {
-		return err
+	if err := j.insist(func() error { return j.fs.Rename(spare, s.name) }); err != nil {
+		return j.refusal(err)
 	}
 	return j.fs.SyncDir(j.dir)
 }
