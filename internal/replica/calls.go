@@ -14,6 +14,7 @@ import (
 	"github.com/raft/raft/internal/driver/state"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store"
 )
 
 // Calls that block. Package raft documents those that it passes on, and any goroutine may make them.
@@ -113,9 +114,13 @@ func (r *Replica) Resolve(ctx context.Context, id proto.EntryID) (committed bool
 	return at > 0, err
 }
 
-// TakeSnapshot takes a snapshot, and returns its last index.
+// TakeSnapshot takes a snapshot, erases the entries that are compacted then, and returns its last index.
 func (r *Replica) TakeSnapshot(ctx context.Context) (proto.Index, error) {
-	return r.ask(ctx, func(done part.Done) func() { return r.await(state.SnapshotRequested{Done: done}, done, nil) })
+	index, err := r.ask(ctx, func(done part.Done) func() { return r.await(state.SnapshotRequested{Done: done}, done, nil) })
+	if err == nil {
+		_, err = r.ask(ctx, func(done part.Done) func() { return r.await(state.ErasureRequested{Done: done}, done, nil) })
+	}
+	return index, store.WithDiskFull(err)
 }
 
 // HandOver transfers leadership before the replica stops, if it leads and another voter can take over. After an error

@@ -29,7 +29,7 @@ func (j *journal) removeAll() {
 			j.mu.Unlock()
 			return
 		}
-		s, keeps := j.removals[0], len(j.recycled) < maxRecycled
+		s, keeps := j.removals[0], len(j.recycled) < maxRecycled && len(j.erasing) == 0
 		j.mu.Unlock()
 
 		err := j.removeOne(s, keeps && !s.isDamaged.Load() && s.size == j.options.SegmentBytes)
@@ -54,7 +54,9 @@ func (j *journal) removeOne(s *segment, keep bool) error {
 	var err error
 	if keep = keep && !s.file.Lost(s.name, s.size); keep {
 		err = j.fs.Rename(s.name, name)
-	} else {
+		keep = !vfs.IsNoSpace(err) // the longer name may need a block
+	}
+	if !keep {
 		err = vfs.RemoveIfExists(j.fs, s.name)
 	}
 	if err == nil {
@@ -71,6 +73,6 @@ func (j *journal) removeOne(s *segment, keep bool) error {
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.recycled = append(j.recycled, spare{name, s.file, s.size, s.size})
+	j.recycled = append(j.recycled, spare{name: name, file: s.file, size: s.size, written: s.size, stale: s.size})
 	return nil
 }

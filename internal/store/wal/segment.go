@@ -20,11 +20,13 @@ type segment struct {
 	// written is the offset up to which the file is known to have been written before.
 	// The appending goroutine owns it.
 	written int64
+	// stale is the offset up to which the file may hold bytes of an earlier use, or of a torn write. That goroutine owns it too.
+	stale int64
 
 	isDamaged atomic.Bool // a read or a scrub has found that
 
 	// use is held for reading while the file is read, and for writing while it is
-	// closed.
+	// closed or replaced.
 	use sync.RWMutex
 }
 
@@ -67,6 +69,11 @@ func (j *journal) switchSegment(size int64) error {
 	if err := old.checkName(); err != nil {
 		return err
 	}
+	if j.space().SharesBlocks { // a refused seal would fail the log, so its block is claimed first
+		if err := j.writeAt(old.file, zeros[:sealBytes], end); err != nil {
+			return j.refusal(err)
+		}
+	}
 	if err := j.addSegment(old.number+1, size); err != nil {
 		return err
 	}
@@ -101,10 +108,10 @@ func (j *journal) addSegment(number uint64, room int64) error {
 	h.size = spare.size
 	s := &segment{
 		header: h, name: j.path(fileName(number, segmentSuffix)), file: spare.file,
-		filled: h.length(), written: spare.written,
+		filled: h.length(), written: spare.written, stale: spare.stale,
 	}
 	if err := j.installSegment(s, spare.name); err != nil {
-		return errors.Join(err, spare.file.Close())
+		return errors.Join(err, j.dropSpare(spare))
 	}
 	j.mu.Lock()
 	j.segments = append(j.segments, s)
@@ -115,16 +122,16 @@ func (j *journal) addSegment(number uint64, room int64) error {
 }
 
 // installSegment writes the header of a new segment, and then renames its spare file. Both steps are
-// durable.
+// durable. If either finds no space, the log has not changed.
 func (j *journal) installSegment(s *segment, spare string) error {
-	if _, err := s.file.WriteAt(s.header.encode(), 0); err != nil {
-		return err
+	if err := j.writeAt(s.file, s.header.encode(), 0); err != nil {
+		return j.refusal(err)
 	}
 	if err := s.file.Sync(); err != nil {
 		return err
 	}
-	if err := j.fs.Rename(spare, s.name); err != nil {
-		return err
+	if err := j.insist(func() error { return j.fs.Rename(spare, s.name) }); err != nil {
+		return j.refusal(err)
 	}
 	return j.fs.SyncDir(j.dir)
 }
@@ -135,7 +142,7 @@ func (j *journal) seal(s *segment, offset int64) error {
 	r := records{seal: true}
 	b := r.appendTo(make([]byte, headBytes, sealBytes))
 	j.nextHead(b[headBytes:], 0).encode(b, s.salt, offset)
-	if _, err := s.file.WriteAt(b[:sealBytes], offset); err != nil {
+	if err := j.writeAt(s.file, b[:sealBytes], offset); err != nil {
 		return err
 	}
 	return s.file.Sync()

@@ -14,6 +14,7 @@ type spare struct {
 	file    vfs.File // nil: there is none
 	size    int64
 	written int64 // the offset up to which the file is known to have been written before
+	stale   int64 // the offset up to which it may hold entries of a removed segment
 }
 
 // startSpare prepares a file for the next segment in the background.
@@ -78,14 +79,14 @@ func (j *journal) makeSpare(number uint64, size int64) (spare, error) {
 		return spare{}, err
 	}
 	vfs.WriteInPlace(file)
-	err = file.Allocate(size)
+	_, err = vfs.Reserve(file, size)
 	if err == nil {
 		err = file.Sync()
 	}
 	if err != nil {
 		return spare{}, errors.Join(err, file.Close(), j.fs.Remove(name))
 	}
-	return spare{name, file, size, 0}, nil
+	return spare{name: name, file: file, size: size}, nil
 }
 
 // claimRecycled returns the file of a removed segment.
@@ -124,7 +125,7 @@ func (j *journal) claimSpare(number uint64, size int64) (s spare, err error) {
 	}
 	if size > s.size {
 		s.size = size
-		if err := s.file.Allocate(size); err != nil {
+		if _, err := vfs.Reserve(s.file, size); err != nil {
 			return spare{}, errors.Join(err, j.dropSpare(s))
 		}
 	}
