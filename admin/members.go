@@ -23,6 +23,7 @@ type memberRequest struct {
 	ClearMetadata bool `json:"clear_metadata"`
 
 	Replaces raft.NodeID `json:"replaces"` // the member whose role it gets
+	OnlyAdd  bool        `json:"only_add"` // no member is demoted, moved or given a new incarnation
 }
 
 func readMember(r *http.Request) (m memberRequest, err error) {
@@ -31,6 +32,9 @@ func readMember(r *http.Request) (m memberRequest, err error) {
 	}
 	if m.Replaces != "" && (m.Role != 0 || m.ClearPriority || m.ClearMetadata) {
 		return m, fmt.Errorf("%w: a member that replaces another gets that one's role, and clears nothing", errBadRequest)
+	}
+	if m.OnlyAdd && (m.Replaces != "" || m.ClearPriority || m.ClearMetadata) {
+		return m, fmt.Errorf("%w: only_add replaces and clears nothing", errBadRequest)
 	}
 	return m, nil
 }
@@ -49,6 +53,9 @@ func (h *handler) ensureMember(r *http.Request) (object, error) {
 	if err != nil {
 		return nil, &raft.NotLeaderError{}
 	}
+	if m.OnlyAdd {
+		return object{"id": m.ID}, h.add(ctx, m.Member)
+	}
 	if m.Replaces != "" {
 		return object{"id": m.ID, "replaces": m.Replaces}, h.node.ReplaceMember(ctx, m.Replaces, m.Member)
 	}
@@ -62,6 +69,16 @@ func (h *handler) ensureMember(r *http.Request) (object, error) {
 		err = h.clear(ctx, m)
 	}
 	return object{"id": m.ID}, err
+}
+
+// add has the leader refuse a member that it would have to demote or to move, so no other change can come in between.
+func (h *handler) add(ctx context.Context, m raft.Member) error {
+	if m.Role == 0 || m.Role == raft.Voter {
+		return h.node.AddVoter(ctx, m)
+	}
+	// AddLearner would accept an address at which nothing answers.
+	_, err := h.node.ChangeMembers(ctx, 0, raft.MemberChange{Kind: raft.ChangeAdd, Member: m})
+	return err
 }
 
 // move gives a running member another address, if it answers there. EnsureMember alone would also accept an

@@ -21,3 +21,22 @@ func TestRunningMemberKeepsAnAddressThatWorks(t *testing.T) {
 		assert.NotContains(t, expect(t, all["b"], 421, "POST /transfer"), "a:1", "no browser can use that address")
 	})
 }
+
+func TestOnlyAddChangesNoMember(t *testing.T) {
+	withThreeNodes(t, func(t *testing.T, all map[raft.NodeID]servedNode) {
+		leader := all["a"]
+		before := leader.node.Status().Members
+		for member, code := range map[string]string{
+			`"id":"a","address":"a:1","role":"learner"`: "member_exists",
+			`"id":"b","address":"b:1","role":"learner"`: "member_exists",
+			`"id":"b","address":"alias.b:1"`:            "member_exists",
+			`"id":"d","address":"d:1","role":"learner"`: "cannot_follow",
+		} {
+			assert.Contains(t, expect(t, leader, 409, `POST /members {"only_add":true,`+member+`}`), code)
+		}
+		expect(t, leader, 200, `POST /members {"only_add":true,"id":"b","address":"b:1"}`)
+		expect(t, leader, 400, `POST /members {"only_add":true,"id":"d","address":"d:1","replaces":"b"}`)
+		expect(t, all["b"], 421, `POST /members {"only_add":true,"id":"c","address":"c:1","role":"learner"}`)
+		assert.Equal(t, before, leader.node.Status().Members)
+	})
+}
