@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/raft/raft"
@@ -108,7 +109,33 @@ func (b *buttons) startNode(id raft.NodeID) error {
 	if err := b.ensureStopped(id); err != nil {
 		return err
 	}
-	return b.start(id)
+	b.mu.Lock()
+	newest := b.newestConfiguration()
+	b.mu.Unlock()
+	if err := b.start(id); err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(newest.Members, func(m raft.Member) bool { return m.ID == id }) {
+		go b.restartAfterOldRemoval(id, b.running(id), newest.ConfigurationIndex)
+	}
+	return nil
+}
+
+// restartAfterOldRemoval is for a node that was removed while it was stopped, at the entry known or before. It learns that
+// only now, and stops. At its next start it asks to join.
+func (b *buttons) restartAfterOldRemoval(id raft.NodeID, m *member, known raft.Index) {
+	<-m.node.Done()
+	if !errors.Is(m.node.Err(), raft.ErrRemoved) || m.node.Status().ConfigurationIndex > known {
+		return
+	}
+	b.disable()
+	defer b.enable()
+	if b.running(id) != m { // a button was quicker
+		return
+	}
+	if err := b.startNode(id); err != nil {
+		b.events.add(raft.Event{Time: time.Now(), Node: id, Level: "error", Action: "stay stopped", Because: err.Error()})
+	}
 }
 
 // wipeNode restarts a node with an empty disk. It rejoins by itself.

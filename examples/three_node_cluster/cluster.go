@@ -201,7 +201,7 @@ func (c *cluster) statuses() []raft.MemberStatus {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var all []raft.MemberStatus
-	members := c.newestMembers()
+	members := c.newestConfiguration().Members
 	for _, id := range c.ids {
 		s := raft.MemberStatus{Member: raft.Member{ID: id, Address: c.peers[id]}}
 		if i := slices.IndexFunc(members, func(m raft.Member) bool { return m.ID == id }); i >= 0 {
@@ -222,15 +222,14 @@ func (c *cluster) statuses() []raft.MemberStatus {
 	return all
 }
 
-// newestMembers returns the newest configuration that any node has. The caller holds mu.
-func (c *cluster) newestMembers() []raft.Member {
-	var newest raft.Status
+// newestConfiguration returns the status of the node that has the newest configuration. The caller holds mu.
+func (c *cluster) newestConfiguration() (newest raft.Status) {
 	for _, m := range c.latest {
 		if s := m.node.Status(); len(s.Members) > 0 && s.ConfigurationIndex >= newest.ConfigurationIndex {
 			newest = s
 		}
 	}
-	return newest.Members
+	return newest
 }
 
 // bestNode returns the leader of the highest term, or else a node that answers and preferably has data, or else nil.

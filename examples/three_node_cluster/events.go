@@ -1,9 +1,12 @@
 package main
 
 import (
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"strconv"
+	"strings"
 	"sync"
 
 	"github.com/raft/raft"
@@ -13,13 +16,15 @@ const keptEvents = 500
 
 // eventLog has the recent events of all nodes, across their restarts.
 type eventLog struct {
+	prefix string // of its ids, so that those of an earlier run match nothing
+
 	mu     sync.Mutex // guards what follows
 	recent []raft.Event
 	total  int
 	added  chan struct{} // closed and replaced with each event
 }
 
-func newEventLog() *eventLog { return &eventLog{added: make(chan struct{})} }
+func newEventLog() *eventLog { return &eventLog{prefix: rand.Text() + "-", added: make(chan struct{})} }
 
 func (l *eventLog) collect(events <-chan raft.Event) {
 	for event := range events {
@@ -36,17 +41,18 @@ func (l *eventLog) add(event raft.Event) {
 	l.added = make(chan struct{})
 }
 
-// ServeHTTP sends the recent events and then new ones. The page ignores those that it already has.
+// ServeHTTP sends the recent events that the client lacks, and then new ones.
 func (l *eventLog) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "text/event-stream")
-	for sent := 0; ; {
+	sent, _ := strconv.Atoi(strings.TrimPrefix(r.Header.Get("Last-Event-ID"), l.prefix)) // 0 if it is none of ours
+	for {
 		l.mu.Lock()
-		events, added := l.recent[max(0, len(l.recent)-(l.total-sent)):], l.added
+		events, added := l.recent[max(0, len(l.recent)-max(0, l.total-sent)):], l.added
 		sent = l.total
 		l.mu.Unlock()
-		for _, event := range events {
+		for i, event := range events {
 			data, _ := json.Marshal(event) // cannot fail for strings, numbers and the current time
-			fmt.Fprintf(w, "data: %s\n\n", data)
+			fmt.Fprintf(w, "id: %s%d\ndata: %s\n\n", l.prefix, sent-len(events)+i+1, data)
 		}
 		if http.NewResponseController(w).Flush() != nil || r.FormValue("follow") == "false" {
 			return

@@ -29,7 +29,7 @@ func (c *cluster) servePage(port int, endTour func()) (*http.Server, error) {
 		if m := c.bestNode(); m != nil {
 			m.admin.ServeHTTP(w, r)
 		} else {
-			reply(w, http.StatusServiceUnavailable, map[string]string{"error": "no node runs"})
+			reply(w, http.StatusServiceUnavailable, map[string]string{"error": "no node runs", "code": "stopped"})
 		}
 	})
 	page := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -130,3 +130,29 @@ func TestNodesThatAreCutOffAreNotCalledStopped(t *testing.T) {
 	require.Contains(t, summary, `"headline":"no write commits, with node2, node3 cut off"`)
 	require.Contains(t, summary, `"advice":"Reconnect node2, node3."`)
 }
+
+func TestNodeThatWasRemovedWhileStoppedRejoins(t *testing.T) {
+	v := visit(t)
+	v.awaitCaughtUp(3, "")
+	require.Empty(t, v.press("stop", "node1"))
+	v.awaitCaughtUp(2, "node1")
+	require.Eventually(t, func() bool { return v.request("DELETE", "localhost/members/node1").Code == http.StatusOK }, time.Minute, 20*time.Millisecond)
+	require.Empty(t, v.press("start", "node1"))
+	v.awaitCaughtUp(3, "")
+}
+
+func TestEventsResumeAfterTheLastID(t *testing.T) {
+	events := newEventLog()
+	after := func(id string) string {
+		r, w := httptest.NewRequest("GET", "/?follow=false", nil), httptest.NewRecorder()
+		r.Header.Set("Last-Event-ID", id)
+		events.ServeHTTP(w, r)
+		return w.Body.String()
+	}
+	events.add(raft.Event{Action: "first"})
+	id, _, _ := strings.Cut(strings.TrimPrefix(after(""), "id: "), "\n")
+	events.add(raft.Event{Action: "second"})
+	require.NotContains(t, after(id), "first")
+	require.Contains(t, after(id), "second")
+	require.Contains(t, after("of an earlier run-1"), "first")
+}
