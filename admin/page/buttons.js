@@ -28,37 +28,37 @@ function notify(id, words, tone) {
   setText(byId("outcome"), words);
 }
 
-// perform runs a change, which may return the text and the tone of its notice.
-async function perform(element, label, id, change) {
+const cancelled = new Error("cancelled");
+
+// perform runs a change, which may return the text and the tone of its notice. It passes the change a function that
+// asks a question, and throws unless the user agrees. Questions and notices name the group, if there is one.
+async function perform(element, name, id, change, group = options.group) {
   if (element.ariaBusy === "true") return;
+  const label = group ? `group ${group}: ${name}` : name;
+  const ask = question => { if (!confirm(printable(group ? `Group ${group}: ${question}` : question))) throw cancelled; };
   element.ariaBusy = "true";
   notify(id, `${label}: waiting…`, "pending");
   try {
-    const { words = "done", tone = "done" } = await change() ?? {};
+    const { words = "done", tone = "done" } = await change(ask, group) ?? {};
     notify(id, `${label}: ${words}`, tone);
   } catch (error) {
-    notify(id, `${label}: ${failureText(error)}`, "failed");
+    notify(id, `${label}: ${failureText(error)}`, error === cancelled ? "cancelled" : "failed");
   }
   element.ariaBusy = "false";
 }
 
 function failureText(error) {
-  if (error instanceof TypeError) return `the connection failed, so the outcome is unknown (${error.message}).`;
-  if (error.status !== 421) return error.message.replace("?force=true", '"raftctl remove -force"'); // the page forces nothing
-  // The node's error names the leader's Raft address, which a browser cannot use.
+  const isFromProxy = error.status >= 500 && !error.code;
+  if (error instanceof TypeError || isFromProxy) return `the connection failed, so the outcome is unknown (${error.message}).`;
+  if (error.code !== "not_leader") return error.message;
   return `this node does not lead, and nothing has changed. Use the page of ${latest.leader?.id ?? "the leader"}, or set Config.ForwardAll.`;
 }
 
-const ask = question => confirm(printable(question));
-
-// button returns a button for the member id, or for the cluster if id is empty.
-function button(name, id, { change, obstacle, question }) {
+// button returns a button for the member id, or for the cluster if id is empty. On a host, group returns the group that it is for.
+function button(name, id, { change, obstacle, group }) {
   const element = make("button", name), label = element.ariaLabel = printable(`${name} ${id}`.trim());
   obstacles.set(element, obstacle);
-  element.onclick = () => {
-    if (element.ariaDisabled === "true" || element.ariaBusy === "true") return;
-    if (!question || ask(question)) perform(element, label, id, change);
-  };
+  element.onclick = () => { if (element.ariaDisabled !== "true") perform(element, label, id, change, group?.()); };
   return element;
 }
 
@@ -77,9 +77,11 @@ const post = (path, body) => request(path, { method: "POST", headers: { "Content
 function actionButtons(id) {
   const query = id && "?member=" + encodeURIComponent(id);
   return (options.actions ?? []).filter(a => !!a.for_member === !!id).map(a => button(a.name, id, {
-    change: () => post("actions/" + encodeURIComponent(a.name) + query),
+    change(ask) {
+      if (a.confirm) ask(id ? `${id}: ${a.confirm}` : a.confirm);
+      return post("actions/" + encodeURIComponent(a.name) + query);
+    },
     obstacle: sample => sample.disabled.get(a.name)?.includes(id) && (a.hint ?? "This does not apply at present."),
-    question: a.confirm && (id ? `${id}: ${a.confirm}` : a.confirm),
   }));
 }
 
@@ -89,6 +91,7 @@ function showOptions(fresh) {
   for (const [id, card] of cards) fill(card.buttons, ...memberButtons(id));
   const buttons = headerButtons();
   fill(byId("actions"), ...(options.allow_changes ? buttons : []));
+  showButtons();
 }
 
 byId("dismiss").onclick = () => { byId("notice").hidden = true; };

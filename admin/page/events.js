@@ -3,14 +3,15 @@
 
 const keptEvents = 500;
 const events = []; // newest first
-let stream = null;
+let lastEventID = "";
 
-// followEvents keeps a stream open only while the page is visible, because browsers allow few connections to one host.
-function followEvents() {
-  if (!connected || document.hidden) return stream?.close();
-  if (stream && stream.readyState !== EventSource.CLOSED) return;
-  stream = new EventSource("events");
-  stream.onmessage = message => recordEvent(message.data);
+// fetchEvents asks for the new events. An open stream would hide a server that hangs, because silence is normal there.
+async function fetchEvents() {
+  const text = await read("events?follow=false", { "Last-Event-ID": lastEventID });
+  for (const line of text.split("\n\n").slice(0, -1).flatMap(event => event.split("\n"))) { // the last part is empty, or cut off
+    if (line.startsWith("id: ")) lastEventID = line.slice(4);
+    if (line.startsWith("data: ")) recordEvent(line.slice(6));
+  }
 }
 
 // recordEvent lists an event once, however often it is replayed.

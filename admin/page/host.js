@@ -2,9 +2,10 @@
 // ---- The page of a host ----
 
 // takeSample pauses longer after a slow answer, so that an open page takes little of a host that is in trouble.
+// The pause alone never makes the data stale.
 async function takeSample() {
   const began = Date.now(), [summary, metrics] = await Promise.all(["summary?only=" + byId("only").value, "metrics.json"].map(get));
-  const pause = Math.min(pollTimeout / 2, pollInterval + 20 * (Date.now() - began));
+  const pause = Math.min(staleAfter / 2, pollInterval + 20 * (Date.now() - began));
   return { at: now(), pause, summary, own: summary.status, metrics, commits: metrics.apply_entries.sum, disabled: mapOf(summary.disabled) };
 }
 
@@ -14,10 +15,7 @@ function showSample(sample) {
   showTransfers(sample);
 }
 
-const outage = id => ({
-  headline: `this page cannot reach ${id ?? "its host"}`,
-  advice: "The groups may be fine. Open the page of another host, and check this one's process. This page keeps trying.",
-});
+const outage = id => ({ source: id ?? "its host", advice: "The groups may be fine. Open the page of another host, and check this one's process." });
 
 function factsOf({ at, own, summary }) {
   const peers = own.peers ?? [], copies = summary.copies ?? {};

@@ -4,10 +4,10 @@
 function newCard(id) {
   const card = {
     role: make("span", "", "role"), leads: make("span"), share: make("progress"), about: make("p", "", "soft"),
-    readiness: make("p", "", "readiness"), buttons: make("div", memberButtons(id), "buttons"),
+    buttons: make("div", memberButtons(id), "buttons"),
   };
   card.element = make("article", [
-    make("div", [make("h2", id), card.role], "title"), make("label", [card.leads, card.share]), card.buttons, card.about, card.readiness,
+    make("div", [make("h2", id), card.role], "title"), make("label", [card.leads, card.share]), card.buttons, card.about,
   ]);
   card.element.dataset.id = id;
   return card;
@@ -26,8 +26,8 @@ function showHosts({ own, summary }) {
     setText(card.leads, `leads ${number(led)} of these groups`);
     card.share.value = led / Math.max(1, own.groups);
     setText(card.about, id === own.id ? listed(usageText(own), copiesText(summary.copies ?? {})) : "");
-    setText(card.readiness, unready.has(id) ? "Not ready · " + unready.get(id) : "");
   }
+  setText(byId("readiness"), unready.has(own.id) ? `${own.id} is not ready · ${unready.get(own.id)}` : ""); // too long for a card
 }
 
 const usageText = own => listed(

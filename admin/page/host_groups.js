@@ -2,10 +2,10 @@
 // ---- The map of all groups, and the table of the first ones. The numbers of groups are strings ----
 
 const tones = {
-  stopped: "term2", unready: "term7", leaderless: "bad", degraded: "candidate", joining: "term0", removed: "faint", awake: "good", asleep: "asleep",
+  stopped: "term2", unready: "term7", leaderless: "bad", degraded: "candidate", joining: "term0", removed: "soft", awake: "good", asleep: "asleep",
 };
 const pageOf = group => `groups/${group}/`;
-let cells = [], grid = { columns: 1, size: 1 };
+let cells = [], grid = { columns: 1, size: 1 }, pointer = null; // the last move of the mouse over the map
 
 function showGroups({ summary }) {
   cells = Object.entries(summary.cells).flatMap(([kind, groups]) => groups.map(group => ({ kind, group })));
@@ -13,7 +13,7 @@ function showGroups({ summary }) {
   const kinds = Object.keys(tones).filter(kind => summary.cells[kind]);
   fill(byId("legend"), ...kinds.map(kind => tile(`background: var(--${tones[kind]})`, `${number(summary.cells[kind].length)} ${kind}`)));
   setText(byId("listed"), `${summary.rows.length} of ${number(cells.length)} groups, troubled and busy ones first`);
-  showRows(byId("rows"), summary.rows, groupCells);
+  showRows(byId("rows"), summary.rows, groupCells, unlistedCells);
 }
 
 // drawMap chooses the largest cells with which the map stays low.
@@ -30,9 +30,10 @@ function drawMap() {
     c.fillStyle = color[tones[kind]];
     c.fillRect(left, top, side, side);
     if (side < 20 || 8 * group.length > side) return;
-    c.fillStyle = kind === "asleep" ? color.ink : kind === "degraded" ? "#1d2430" : color.onTerm;
+    c.fillStyle = kind === "asleep" ? color.ink : kind === "degraded" ? color.onCandidate : color.onTerm;
     c.fillText(group, left + side / 2, top + side / 2 + 1);
   });
+  showPointedCell();
 }
 
 function cellAt({ offsetX, offsetY }) {
@@ -40,33 +41,46 @@ function cellAt({ offsetX, offsetY }) {
   return column < grid.columns && cells[Math.floor(offsetY / grid.size) * grid.columns + column];
 }
 
-diagram.canvas.onmousemove = event => {
-  const cell = cellAt(event);
+function showPointedCell() {
+  const cell = pointer && cellAt(pointer);
   diagram.canvas.title = cell ? `group ${cell.group}: ${cell.kind}` : "";
   diagram.canvas.style.cursor = cell ? "pointer" : "";
+}
+
+diagram.canvas.onmousemove = ({ offsetX, offsetY }) => {
+  pointer = { offsetX, offsetY };
+  showPointedCell();
 };
 diagram.canvas.onclick = event => { if (cellAt(event)) location.assign(pageOf(cellAt(event).group)); };
 
-// showRows keeps the order while the user points at a link or has the focus on one, so that it leads where it did.
-// cellsOf returns the words of the columns after the group.
-function showRows(body, rows, cellsOf) {
-  const isHeld = body.querySelector("a:hover, a:focus"), length = body.parentElement.tHead.rows[0].cells.length - 1, unused = [...rows];
-  while (!isHeld && body.rows.length > rows.length) body.deleteRow(-1);
-  while (!isHeld && body.rows.length < rows.length) body.append(make("tr", [make("td", [make("a")]), ...Array.from({ length }, () => make("td"))]));
+// showRows keeps a group in its row while the user points at its link or has the focus on it, so that the link leads where it did.
+// cellsOf returns the words of the columns after the group, and cellsWithout those for a kept group that rows lacks.
+function showRows(body, rows, cellsOf, cellsWithout) {
+  const length = body.parentElement.tHead.rows[0].cells.length - 1, rest = [...rows], free = [];
+  const show = (element, words) => { for (let n = 0; n < length; n++) setText(element.cells[n + 1], words[n] ?? ""); };
   for (const element of body.rows) {
-    const link = element.querySelector("a"), i = isHeld ? unused.findIndex(row => row.group === link.textContent) : 0;
-    element.classList.toggle("soft", i < 0);
-    if (i < 0) continue;
-    const [row] = unused.splice(i, 1); // a group may have several rows
-    link.href = pageOf(row.group);
-    setText(link, row.group);
-    cellsOf(row, element).forEach((words, n) => setText(element.cells[n + 1], words));
+    const group = element.querySelector("a:hover, a:focus")?.textContent, i = rest.findIndex(row => row.group === group);
+    if (group) show(element, i < 0 ? cellsWithout(group, element) : cellsOf(rest.splice(i, 1)[0], element));
+    else free.push(element);
   }
+  for (const element of free.splice(rest.length)) element.remove();
+  rest.forEach((row, n) => {
+    const element = free[n] ?? body.appendChild(make("tr", [make("td", [make("a")]), ...Array.from({ length }, () => make("td"))]));
+    element.querySelector("a").href = pageOf(row.group);
+    setText(element.querySelector("a"), row.group);
+    show(element, cellsOf(row, element));
+  });
 }
 
-function groupCells(g, element) {
-  const kind = g.state !== "healthy" ? g.state : g.asleep ? "asleep" : "awake";
+function kindCell(kind, element) {
   element.style.setProperty("--tone", `var(--${tones[kind]})`);
+  return kind;
+}
+
+const unlistedCells = (group, element) => [kindCell(cells.find(cell => cell.group === group)?.kind ?? "deleted", element)];
+
+function groupCells(g, element) {
+  const kind = kindCell(g.state !== "healthy" ? g.state : g.asleep ? "asleep" : "awake", element);
   const rates = [g.entries_per_second, g.reads_per_second].map(n => g.term ? number(n) : "–");
   const voters = g.voters?.map(id => id === g.witness ? id + "\u00a0(witness)" : id).join(" ") ?? "–";
   const reason = listed(g.reason, g.one_copy_since && `one copy for ${duration(now() - Date.parse(g.one_copy_since))}`, g.retention_lost && "retained entries are lost");
@@ -77,14 +91,22 @@ const typedGroup = () => byId("open").elements.group.value.replace(/[\s,]/g, "")
 
 // replicaButtons act on this host's replica of the group whose number is typed.
 function replicaButtons() {
-  const act = (name, send, question) => button(name, "", {
-    change: () => !question || ask(`Group ${typedGroup()}: ${question}`) ? send("groups/" + typedGroup()).then(() => {}) : { words: "cancelled" },
-    obstacle: () => !cells.some(cell => cell.group === typedGroup()) && "Type the number of a group that this host has.",
+  const act = (name, change) => button(name, "", {
+    change, group: typedGroup, obstacle: () => !cells.some(cell => cell.group === typedGroup()) && "Type the number of a group that this host has.",
   });
+  const risk = "The group stops unless a majority of its voters runs elsewhere.";
   return [
-    act("stop replica", path => post(path + "/stop"), "stop its replica on this host? The group then has one member fewer that runs."),
-    act("start replica", path => post(path + "/start")),
-    act("delete replica", path => request(path, { method: "DELETE" }), "delete its replica on this host, with its log and its snapshots?"),
+    act("stop replica", (ask, group) => {
+      ask(`Stop its replica on ${latest.own.id}? ${risk}`);
+      return post(`groups/${group}/stop`);
+    }),
+    act("start replica", (_, group) => post(`groups/${group}/start`)),
+    act("delete replica", async (ask, group) => {
+      const { id } = latest.own;
+      ask(`Delete its replica on ${id}, with its log and its snapshots? It does not return by itself. ${risk} Data that no other member has is lost.`);
+      await request("groups/" + group, { method: "DELETE" });
+      return { words: `done. If it is still a member, add ${id} to the group again or remove it, on the group's page of another host.` };
+    }),
   ];
 }
 

@@ -5,7 +5,7 @@ function showTransfers({ summary: { transfers = [], transfer_count: count = 0 } 
   byId("moves").hidden = !count;
   const shown = count > transfers.length ? `${transfers.length} of ` : "";
   setText(byId("moving"), count === 1 ? "1 snapshot transfer" : `${shown}${number(count)} snapshot transfers, running ones first`);
-  showRows(byId("transfers"), transfers, transferCells);
+  showRows(byId("transfers"), transfers, transferCells, () => [count > transfers.length ? "not among these" : "has ended"]);
 }
 
 function transferCells(t) {

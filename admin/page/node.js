@@ -3,28 +3,18 @@
 
 const hasStopped = status => status?.causes?.includes("stopped");
 
-// getSummary also works with a program that serves one page for several nodes, and has only /cluster while none runs.
-async function getSummary() {
-  try {
-    return await get("summary");
-  } catch (error) {
-    const members = error.status === 503 && await get("cluster");
-    if (!members || members.some(m => m.status)) throw error;
-    return { state: "down", headline: error.message, advice: "Start a majority of the voters.", members };
-  }
-}
-
 async function takeSample() {
-  const summary = await getSummary(), all = summary.members ?? [];
-  const unlessRefused = path => get(path).catch(error => { if (!error.status) throw error; });
-  const [own, metrics] = all.length && !all.some(m => m.status) ? [] : await Promise.all(["status", "metrics.json"].map(unlessRefused));
+  const summary = await get("summary"), all = summary.members ?? [];
+  const [own, metrics] = await Promise.all(["status", "metrics.json"].map(path => get(path).catch(ignoreRefusal)));
+  const isRemoved = hasStopped(own) && own.members?.length && !own.members.some(m => m.id === own.id);
+  if (isRemoved) throw Object.assign(new Error(own.reason), { code: "removed", id: own.id }); // it has not failed, and knows nothing of the others
   const leader = all.map(m => m.status).filter(s => s?.role === "leader").sort((a, b) => b.term - a.term)[0];
   const unready = mapOf(summary.unready);
-  const members = all.map(({ member, status, error }) => {
-    if (hasStopped(status)) [status, error] = [undefined, status.reason];
+  const members = all.map(({ member, status, error, code }) => {
+    if (hasStopped(status)) [status, error, code] = [undefined, status.reason, "stopped"];
     const configured = leader ? leader.members.find(m => m.id === member.id) : member;
     return {
-      member: configured ?? member, removed: !configured?.role, status, error, unready: unready.get(member.id),
+      member: configured ?? member, removed: !configured?.role, status, error, code, unready: unready.get(member.id),
       peer: configured && leader?.peers?.find(p => p.id === member.id),
       state: status ? { up: true, role: status.role, term: status.term, leader: status.leader ? 0 : -1 } : { up: false, role: "down" },
     };
@@ -39,10 +29,12 @@ function showSample(sample, before) {
   setText(byId("group"), `group ${options.group}`);
 }
 
-const outage = id => ({
-  headline: `this page cannot reach ${id ?? "its node"}`,
-  advice: "The cluster may be fine. Open the page of another member, and check this node's process. This page keeps trying.",
-});
+function outage(id, error) {
+  const others = `The ${options.group ? "group" : "cluster"} may be fine. Open the page of another member`;
+  if (error?.code === "no_replica") return { headline: "this host has no replica of the group", advice: others + "." };
+  if (error?.code === "removed") return { headline: `${error.id} is no member any more`, advice: others + "." };
+  return { source: id ?? "its node", advice: others + ", and check this one's process." };
+}
 
 function factsOf({ at, leader, members }) {
   const present = members.filter(m => !m.removed), since = Date.parse(leader?.leader_since), alone = Date.parse(leader?.one_copy_since);

@@ -1,22 +1,20 @@
 
 // ---- Downloading a backup ----
 
-// The handler refuses these backups unless the request has the flag. Its error names the flag.
-const backupRisks = [
-  { flag: "diverged", status: 409, problem: "has a state that differs from that of other members" },
-  { flag: "stale", status: 503, problem: "is not up to date with the leader, so acknowledged writes may be missing" },
-];
+// The handler refuses these backups with a code, unless the request has the flag of that name.
+const backupRisks = new Map([
+  ["diverged", "has a state that differs from that of other members"],
+  ["stale", "is not up to date with the leader, so acknowledged writes may be missing"],
+]);
 
 // requestBackup asks the user before it accepts a risk.
-async function requestBackup(flags = []) {
+async function requestBackup(ask, flags = []) {
   try {
     return { flags, response: await post("backup?" + flags.map(flag => flag + "=true").join("&")) };
   } catch (error) {
-    const risk = backupRisks.find(r => r.status === error.status && error.message.includes(r.flag + "=true") && !flags.includes(r.flag));
-    if (!risk) throw error;
-    const advice = `${latest.own?.id ?? "This node"} ${risk.problem}. Use the page of another member.`;
-    if (!ask(`${advice}\n\nTake the backup from this one anyway?`)) throw new Error("nothing was saved. " + advice);
-    return requestBackup([...flags, risk.flag]);
+    if (!backupRisks.has(error.code) || flags.includes(error.code)) throw error;
+    ask(`${latest.own?.id ?? "This node"} ${backupRisks.get(error.code)}. Use the page of another member.\n\nTake the backup from this one anyway?`);
+    return requestBackup(ask, [...flags, error.code]);
   }
 }
 
@@ -41,8 +39,8 @@ function saveFile(blob, name) {
   setTimeout(() => URL.revokeObjectURL(link.href), 60e3);
 }
 
-async function downloadBackup() {
-  const { flags, response } = await requestBackup(), header = name => response.headers.get(name) ?? "";
+async function downloadBackup(ask) {
+  const { flags, response } = await requestBackup(ask), header = name => response.headers.get(name) ?? "";
   const node = decodeURIComponent(header("Raft-Node")) || "this node", blob = await response.blob().catch(() => null);
   if (!blob || !await isComplete(blob)) throw new Error(`the download from ${node} was interrupted, and nothing was saved. Try again, or use raftctl backup.`);
   const name = /filename="?([^";]+)/.exec(header("Content-Disposition"))?.[1] ?? "raft.backup";

@@ -6,15 +6,16 @@ const marks = { snapshot: "snapshot_index", applied: "applied_index", committed:
 function newCard(id) {
   const card = {
     role: make("span", "", "role"), about: make("p", "", "soft"), metadata: make("p", "", "metadata"), contact: make("p", "", "soft"),
-    readiness: make("p", "", "readiness"), trouble: make("p", "", "trouble"),
+    readiness: make("p", "", "readiness"), trouble: make("p", "", "trouble"), reason: make("p"),
     transfers: make("div", "", "transfers"), buttons: make("div", memberButtons(id), "buttons"),
     marks: Object.entries(marks).map(([name, field]) => ({ name, field, bar: make("i", "", name), value: make("dd", "–") })),
   };
+  card.details = make("details", [make("summary", "its reason"), card.reason]);
   card.element = make("article", [
     make("div", [make("h2", id), card.role], "title"), card.about, card.metadata,
     make("div", card.marks.map(m => m.bar).reverse(), "log"),
     make("dl", card.marks.map(m => make("div", [make("dt", m.name), m.value], m.name))),
-    card.buttons, card.contact, card.transfers, card.readiness, card.trouble, // the parts that grow come last, so that the buttons stay in place
+    card.buttons, card.contact, card.transfers, card.readiness, card.details, card.trouble, // what grows comes last, so that the buttons stay in place
   ]);
   card.element.dataset.id = id;
   return card;
@@ -26,13 +27,16 @@ function showMembers({ members, leader }) {
   showLogs();
 }
 
-function showCard(card, { member, status, state, peer, error, unready, removed }, leader) {
+const absences = new Map([["stopped", "stopped"], ["no_data", "no data"]]); // by the code of a member's error
+const roleText = (member, { role }) => role !== "follower" ? role : member.witness ? "witness" : member.role === "learner" ? "learner" : role;
+
+function showCard(card, { member, status, state, peer, error, code, unready, removed }, leader) {
   if (status) Object.assign(card, { status, seen: now() });
   card.element.className = "panel member " + state.role;
   card.element.classList.toggle("unready", !!unready);
   card.element.classList.toggle("removed", removed);
   card.element.style.setProperty("--tone", status ? roleColor(state) : "transparent");
-  setText(card.role, status ? `${state.role} · term ${state.term}` : removed ? "removed" : "✕ no answer");
+  setText(card.role, status ? `${roleText(member, state)} · term ${state.term}` : removed ? "removed" : "✕ " + (absences.get(code) ?? "no answer"));
   setText(card.about, listed(member.address, removed ? "not a member" : member.role, member.priority && `priority ${member.priority}`,
     member.witness && (status ? `witness, keeps ${bytes(status.witness_bytes ?? 0)}` : "witness"),
     status?.retained_from && !status.retention_lost && `retains from ${number(status.retained_from)}`));
@@ -44,8 +48,9 @@ function showCard(card, { member, status, state, peer, error, unready, removed }
   card.progress = progress;
   setText(card.readiness, status && unready ? "Not ready · " + unready : "");
   const lost = status?.retention_lost && `it has lost the entries that it retained from ${number(status.retained_from)}`;
-  const troubles = status ? [!busy && status.reason, peer?.trouble, status.scrub?.found, lost].filter(words => !unready?.includes(words)) : [error];
-  setText(card.trouble, listed(...troubles));
+  setText(card.trouble, status ? listed(!busy && !unready && status.reason, peer?.trouble, status.scrub?.found, lost) : error ?? "");
+  card.details.hidden = !unready || !status?.reason; // folded, because the failed checks often quote it
+  setText(card.reason, status?.reason ?? "");
   fill(card.transfers, ...transferLines(status, peer));
 }
 

@@ -60,6 +60,8 @@ function roleColor(s) {
   }
 }
 
+const inkOnRole = s => s.role === "leader" ? color.onTerm : s.role === "candidate" ? color.onCandidate : color.ink;
+
 // startTheme follows the system's choice of light or dark. It returns the function of the button #theme.
 function startTheme(redraw) {
   const system = window.matchMedia("(prefers-color-scheme: dark)");
@@ -136,7 +138,7 @@ function drawLifeline(segments, y, downWords) {
     }
     const leads = s.role === "leader", term = `term ${s.term}`;
     const role = leads || s.role === "candidate" ? s.role + " · " : s.role === "pre-candidate" ? "asks · " : "";
-    const fill = leads ? color.onTerm : s.role === "candidate" ? "#1d2430" : color.ink, font = (leads ? "600 " : "") + "11px system-ui, sans-serif";
+    const fill = inkOnRole(s), font = (leads ? "600 " : "") + "11px system-ui, sans-serif";
     for (const words of [role + term + (s.frozen ? " · stands still" : ""), term, String(s.term)]) {
       if (text(words, left, right, y - (s.role === "follower" ? 1.5 : 0), fill, font)) break;
     }
@@ -218,11 +220,11 @@ function star(px, y, fill) {
 
 function drawName(name, s, y) {
   const { c } = diagram;
-  c.fillStyle = s.up ? roleColor(s) : color.line;
+  c.fillStyle = s.up ? roleColor(s) : color.raised;
   c.beginPath();
   c.roundRect(12, y - 13, gutter - 20, 26, 6);
   c.fill();
-  c.fillStyle = s.role === "leader" ? color.onTerm : s.up ? color.ink : color.faint;
+  c.fillStyle = s.up ? inkOnRole(s) : color.soft;
   c.font = "600 14px system-ui, sans-serif";
   c.textAlign = "center";
   c.textBaseline = "middle";

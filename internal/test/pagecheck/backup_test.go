@@ -37,7 +37,7 @@ func TestBackupOfADivergedMemberAsksFirst(t *testing.T) {
 	b.awaitText(card("db-2")+" .readiness", "differs")
 	b.expectFailedRequests()
 	require.Contains(t, b.clickAndAnswer(button("backup"), false), "db-2 has a state that differs")
-	b.awaitText("#notice.failed", "nothing was saved")
+	b.awaitCancelled("backup")
 	b.requireNoDownload()
 	b.clickAndAnswer(button("backup"), true)
 	b.awaitText("#notice.warning", "Its state differs")

@@ -2,6 +2,7 @@ package pagecheck
 
 import (
 	"context"
+	_ "embed"
 	"flag"
 	"fmt"
 	"os"
@@ -189,14 +190,18 @@ func (b *tab) awaitLeaderBand() {
 	})($("#diagram"))`)
 }
 
-// checkLayouts checks that the page fits a phone and a desktop, and writes screenshots if asked to.
+//go:embed readable.js
+var findUnreadable string
+
+// checkLayouts checks that the page fits a phone and a desktop, and can be read in light and dark. It writes screenshots if asked to.
 func (b *tab) checkLayouts(name string) {
 	b.t.Helper()
-	for _, width := range []int64{375, 1400} {
+	for _, width := range []int64{375, 1280} {
 		b.do(chromedp.EmulateViewport(width, 800))
 		b.await(`innerWidth === %d && document.documentElement.scrollWidth <= innerWidth`, width)
 		for _, theme := range []string{"light", "dark"} {
 			b.screenshot(fmt.Sprint(name, "-", width, "-", theme))
+			assert.Empty(b.t, b.eval(findUnreadable), "%s at %d px, %s", name, width, theme)
 			background := b.eval(`getComputedStyle(document.body).backgroundColor`)
 			b.click("#theme")
 			b.await(`getComputedStyle(document.body).backgroundColor !== %q`, background)

@@ -93,7 +93,7 @@ func TestExampleButtonsOfMembers(t *testing.T) {
 
 			id := b.healthyMember(role)
 			require.Contains(t, b.clickAndAnswer(button("wipe", id), false), id+": Delete")
-			require.NotContains(t, b.eval(`$("#notice").textContent`), "wipe")
+			b.awaitCancelled("wipe " + id)
 			before := b.status().ConfigurationIndex
 			b.clickAndAnswer(button("wipe", id), true)
 			eventually(t, "the wiped node votes again", func() bool {
@@ -176,4 +176,16 @@ func TestRaftctlWorksWithTheExample(t *testing.T) {
 	raftctl("remove", id)
 	b.awaitHeadline("Healthy", "2 of 2")
 	require.NotContains(t, raftctl("members"), id)
+}
+
+func TestExampleStartsANodeThatWasRemovedWhileStopped(t *testing.T) {
+	t.Parallel()
+	b := open(t, startExample(t))
+	b.healthyMember("leader")
+	b.click(button("stop", "node1"))
+	b.awaitHeadline("Degraded", "2 of 3")
+	b.clickAndAnswer(button("remove", "node1"), true)
+	b.awaitHeadline("Healthy", "2 of 2")
+	b.click(button("start", "node1"))
+	b.awaitHeadline("Healthy", "3 of 3")
 }

@@ -22,12 +22,25 @@ func button(words ...string) string {
 
 func card(id string) string { return fmt.Sprintf("[data-id='%s']", id) }
 
+// hasTone returns an expression that compares a property of an element with a colour of the palette.
+func hasTone(selector, property, tone string) string {
+	return fmt.Sprintf(`(style => style.%s === Object.assign(new Option().style, {color: style.getPropertyValue("--%s")}).color)(getComputedStyle($(%q)))`,
+		property, tone, selector)
+}
+
+// awaitCancelled waits for the notice of a question that was declined. It is grey.
+func (b *tab) awaitCancelled(label string) {
+	b.t.Helper()
+	b.awaitText("#notice", label+": cancelled")
+	b.await("%s", hasTone("#notice", "borderLeftColor", "faint"))
+}
+
 // awaitHeadline waits for a state, in its word and its colour, with a finding and with advice.
 func (b *tab) awaitHeadline(state, finding string) {
 	b.t.Helper()
-	colour := map[string]string{"Healthy": "rgb(26, 138, 76)", "Degraded": "rgb(199, 119, 0)", "Down": "rgb(209, 47, 47)"}[state]
-	b.await(`$("h1").textContent.startsWith("%s: ") && $("h1").textContent.includes(%q) && $("#advice").checkVisibility() &&
-		getComputedStyle($("#emblem")).backgroundColor === %q`, state, finding, colour)
+	tone := map[string]string{"Healthy": "good", "Degraded": "vote", "Down": "bad", "Unknown": "soft"}[state]
+	b.await(`$("h1").textContent.startsWith("%s: ") && $("h1").textContent.includes(%q) && $("#advice").checkVisibility() && %s`,
+		state, finding, hasTone("#emblem", "backgroundColor", tone))
 }
 
 // awaitButtons waits until exactly these buttons of a part are on.

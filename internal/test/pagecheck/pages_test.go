@@ -55,7 +55,7 @@ func TestHeadlineWhileTheNodeDoesNotAnswer(t *testing.T) {
 
 	b.expectFailedRequests()
 	gone.Store(true)
-	b.awaitHeadline("Down", "cannot reach db-1")
+	b.awaitHeadline("Unknown", "no news from db-1")
 	b.awaitText(".stale #advice", "Open the page of another member")
 	b.awaitButtons("#actions", "")
 	b.screenshot("gone")
@@ -99,7 +99,7 @@ func TestWhatPeersSayStaysText(t *testing.T) {
 	b.expectFailedRequests()
 	require.Equal(t, shownMarkup+": "+shownMarkup, b.clickAndAnswer(".down button", true))
 	for _, selector := range []string{"title", "h1", "#advice", "#actions", "#notice.failed", ".down h2", ".down .trouble",
-		".follower .trouble", ".follower .readiness", "#plots", "#events"} {
+		".follower details", ".follower .readiness", "#plots", "#events"} {
 		b.awaitText(selector, shownMarkup)
 	}
 	require.Empty(t, b.eval(`$("img")`))
@@ -108,17 +108,14 @@ func TestWhatPeersSayStaysText(t *testing.T) {
 	b.checkLayouts("transfer")
 }
 
-// three_node_cluster of version 0.2.0 answers like this while all its nodes are stopped.
-func TestPageOfAProgramThatServesOnlyCluster(t *testing.T) {
+// A frozen process and a broken link look alike: calls time out.
+func TestSilentMemberMayBeFrozen(t *testing.T) {
 	t.Parallel()
-	b := newTab(t, serveAnswers(t, map[string]string{
-		"/options": `{"allow_changes":true,"actions":[{"name":"start","for_member":true}]}`,
-		"/cluster": `[{"member":{"id":"a","role":"voter"},"error":"stopped"}]`,
-	}))
-	b.expectFailedRequests()
-	b.load()
-	b.awaitHeadline("Down", shownMarkup)
-	b.awaitButtons(card("a"), "start")
+	c := startCluster(t, 3, nil)
+	b := c.open("db-1")
+	c.network.Isolate("db-3")
+	b.awaitHeadline("Degraded", "2 of 3")
+	b.awaitText("#advice", "frozen")
 }
 
 func TestTracePageDraws(t *testing.T) {

@@ -21,6 +21,8 @@ func TestPageOfAWitness(t *testing.T) {
 	b.awaitText(card("db-1"), "retains from 2")
 	b.awaitButtons(card("db-3"), "remove")
 	b.awaitButtons("#actions", "add member")
+	b.awaitText(card("db-3")+" .role", "witness")
+	require.Contains(t, b.clickAndAnswer(button("remove", "db-2"), false), "The state then has one copy, on db-1")
 
 	c.stop("db-2")
 	b.awaitHeadline("Degraded", "the state has one copy")
