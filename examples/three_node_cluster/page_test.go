@@ -132,6 +132,7 @@ func TestNodesThatAreCutOffAreNotCalledStopped(t *testing.T) {
 }
 
 func TestNodeThatWasRemovedWhileStoppedRejoins(t *testing.T) {
+	testenv.FullOnly(t, "it waits for real elections")
 	v := visit(t)
 	v.awaitCaughtUp(3, "")
 	require.Empty(t, v.press("stop", "node1"))
