@@ -84,7 +84,7 @@ function groupCells(g, element) {
   const rates = [g.entries_per_second, g.reads_per_second].map(n => g.term ? number(n) : "–");
   const voters = g.voters?.map(id => id === g.witness ? id + "\u00a0(witness)" : id).join(" ") ?? "–";
   const reason = listed(g.reason, g.one_copy_since && `one copy for ${duration(now() - Date.parse(g.one_copy_since))}`, g.retention_lost && "retained entries are lost");
-  return [kind, g.leader || "–", voters, bytes(g.snapshot_bytes + g.log_bytes), ...rates, reason];
+  return [kind, g.leader || "–", voters, g.size_bytes ? bytes(g.size_bytes) : "unknown", ...rates, reason];
 }
 
 const typedGroup = () => byId("open").elements.group.value.replace(/[\s,]/g, "").replace(/^0+(?=\d)/, "");

@@ -275,7 +275,7 @@ func TestFounderIsNotAdded(t *testing.T) {
 	question := &proto.VoteRequest{Disk: proto.WhichIncarnation, Term: 9, PreVote: true}
 	err := r.ask("a", "c", question).err
 	require.ErrorIs(t, err, proto.ErrOtherDisk)
-	require.ErrorContains(t, err, "start it with Join")
+	require.ErrorContains(t, err, "run it with Join")
 	require.True(t, r.up("c"))
 
 	r.wipe("c")

@@ -1,6 +1,7 @@
 package transport_test
 
 import (
+	"bufio"
 	"net"
 	"slices"
 	"testing"
@@ -33,16 +34,17 @@ func TestFollowerAllocatesPerBatch(t *testing.T) {
 			}
 			frames[i] = leader.frame(t, entries)
 		}
-		answer := make([]byte, 4096)
-		var last []byte
+		answers, gate := bufio.NewReader(leader.conn), &wire.Gate{Scratch: make([]byte, 0, 4096)}
+		var message []byte
 		send := func() {
 			_, err := leader.conn.Write(frames[0])
 			frames = frames[1:]
-			n := 0
-			if err == nil {
-				n, err = leader.conn.Read(answer)
+			for kind := uint64(0); kind == 0 && err == nil; { // that of a receipt
+				var body []byte
+				if body, _, err = wire.ReadFrame(answers, gate); err == nil {
+					kind, _, message, err = wire.ParseBody(body)
+				}
 			}
-			last = answer[:n]
 			if err != nil {
 				t.Error(err)
 			}
@@ -51,8 +53,6 @@ func TestFollowerAllocatesPerBatch(t *testing.T) {
 			send()
 		}
 		per := testenv.AllocsPerRun(runs, send)
-		_, _, message, err := wire.ParseBody(last[8:])
-		require.NoError(t, err)
 		var response raft.AppendResponse
 		require.NoError(t, response.UnmarshalBinary(message))
 		require.Equal(t, leader.last, response.Match)

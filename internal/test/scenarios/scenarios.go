@@ -102,6 +102,8 @@ var Rules = map[string]string{
 	"N6":  "Calls to a peer that accepts connections and never responds time out, and nothing else is affected.",
 	"N8":  "Reconnecting leaks no goroutine or file.",
 	"N10": "Late frames of a replaced connection do no harm, and nothing is sent again.",
+	"N11": "Commands and snapshots pass every link within the stated limits, in about the time that their bytes need.",
+	"N12": "A forwarded command ends as it would on the leader, however slow it is, and however large its response.",
 
 	// Calls and lifecycle.
 	"A1":  "A command that is reported as not accepted is never applied; one that may still apply is reported as unknown.",

@@ -66,6 +66,8 @@ func throughFollower(t *testing.T, test func(c *fixture.Cluster, call func(comma
 }
 
 // A command that takes long on each member returns its result through a follower, and is sent only once. So do those behind it.
+//
+// Scenario N12.
 func TestSlowCommandThroughAFollower(t *testing.T) {
 	throughFollower(t, func(c *fixture.Cluster, call func(string) (raft.Result, error)) {
 		first, err := call("x")

@@ -17,6 +17,8 @@ import (
 )
 
 // A follower catches up in about the time that its link needs for the bytes, whatever their form.
+//
+// Scenario N11.
 func TestFollowerCatchesUp(t *testing.T) {
 	const lacking = 1 << 20
 	write := func(s *site, size int) {
