@@ -41,6 +41,7 @@ type forwardCommands struct {
 
 	patience time.Duration // 0: only the deadline ends the call
 	servedAt time.Duration
+	backlog  proto.Index // what was committed when this node first knew a later leader; 0: it knows none
 }
 
 // NewForwardCommands returns the procedure that makes a call.
@@ -95,11 +96,18 @@ func (p *forwardCommands) call(m *StepContext) Action {
 // watchTimeouts is how many election timeouts pass between two looks at an unanswered call.
 const watchTimeouts = 2
 
-// watch lets a call last while its leader leads and serves it, as commands may take any time there.
+// watch lets a call last while its leader leads and serves it, as commands may take any time there. A former leader still
+// applies what it has committed. It gets as long as this node needs for that, because it may have been replaced for hanging.
 func (p *forwardCommands) watch(m *StepContext) Action {
 	follows := p.called.followsLeader(m)
-	if follows {
+	switch {
+	case follows:
 		p.servedAt = max(p.servedAt, p.ServedAt(m.Now))
+	case m.Leader != "" && m.Term != p.called.term:
+		p.backlog = cmp.Or(p.backlog, m.Commit)
+		if m.Applied < p.backlog {
+			p.servedAt = m.Now
+		}
 	}
 	switch end := p.servedAt + p.patience; {
 	case p.Timeouts > 0 && m.Term != p.called.term && m.Leader != "": // a retry there is safe, and may be faster

@@ -172,3 +172,19 @@ func TestLostCallEndsBesideASlowOne(t *testing.T) {
 		require.NoError(t, (<-slow).Err)
 	})
 }
+
+// A leader that hands over still answers the commands that it has accepted, its guests' like its own callers'.
+func TestSlowCommandThroughAFollowerOutlastsAHandover(t *testing.T) {
+	for _, successor := range []raft.NodeID{"b", "c"} {
+		t.Run(string(successor), func(t *testing.T) {
+			throughFollower(t, func(c *fixture.Cluster, call func(string) (raft.Result, error)) {
+				transferred := make(chan error, 1)
+				time.AfterFunc(time.Second, func() { transferred <- c.Node("a").TransferLeadership(c.T.Context(), successor) })
+				_, err := call("12s")
+				assert.NoError(c.T, <-transferred)
+				assert.NoError(c.T, err)
+				time.Sleep(time.Second) // the others apply it too
+			})
+		})
+	}
+}
