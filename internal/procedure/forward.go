@@ -100,12 +100,12 @@ func (p *forwardCall) afterCall(m *StepContext) Action {
 	if p.isLong() {
 		m.Alarm = m.Now + m.HeartbeatInterval
 	}
-	return awaitForwarded(result.Index)
+	return awaitForwarded(result.Index, 0)
 }
 
 // awaitForwarded waits until this node has applied an entry that the leader has reported as committed.
-func awaitForwarded(index proto.Index) Action {
-	return awaitRead(&reading.Wait{Options: proto.ReadOptions{Level: proto.ReadLocal, MinIndex: index}, Forwarded: true})
+func awaitForwarded(index proto.Index, bytes int) Action {
+	return awaitRead(&reading.Wait{Options: proto.ReadOptions{Level: proto.ReadLocal, MinIndex: index}, Forwarded: true, Bytes: bytes})
 }
 
 // CommandError assigns the error of a forwarded command to one of the two classes. If the leader

@@ -134,7 +134,7 @@ func (p *forwardCommands) afterCall(m *StepContext) Action {
 		return Finish{}
 	}
 	p.state = forwardAwaitingApply
-	return awaitForwarded(last)
+	return awaitForwarded(last, len(p.Payload))
 }
 
 // CommandOutcome returns the outcome of the command that a leader has answered. The result has an index if

@@ -41,6 +41,7 @@ func (r *Reads) awaitApplied(f Facts, w *Wait, index proto.Index) {
 	})
 	r.applies = slices.Insert(r.applies, at, appliedWait{index: index, wait: w, promised: promised})
 	r.delivery.promised = max(r.delivery.promised, promised)
+	r.delivery.bytes = max(r.delivery.bytes, w.Bytes)
 	r.count += 1 + w.Others
 	r.unnotified = true
 }
@@ -73,12 +74,22 @@ func (r *Reads) AwaitsApplier() bool { return len(r.applies) > 0 }
 // delivery follows the entries that leaders have promised to readers, on their way to this node.
 type delivery struct {
 	promised proto.Index   // the last one
+	bytes    int           // of the largest that is known to be among them
 	commit   proto.Index   // this node's commit index at the last check
 	received uint64        // the most bytes of a snapshot that it has had since; a transfer may begin again forever
 	movedAt  time.Duration // when one of these two last grew, or nothing was promised
 }
 
+// patience returns how long nothing of use may arrive. A part of an entry does not show here, so a large one gets the time
+// that it takes on half of the thinnest link.
+func (v *delivery) patience(t *part.Turn) time.Duration {
+	return time.Duration(fitness.StallTimeouts+2*v.bytes/proto.ProbeBytes) * t.ElectionTimeout()
+}
+
 func (v *delivery) update(t *part.Turn) {
+	if t.Commit() >= v.promised {
+		v.bytes = 0
+	}
 	if t.Commit() > v.commit || t.Commit() >= v.promised {
 		v.commit, v.received, v.movedAt = t.Commit(), 0, t.Now
 	}
@@ -114,7 +125,7 @@ func (r *Reads) endStranded(t *part.Turn) {
 		return
 	case t.Leader() == "" && t.Now >= t.LeaderHeardAt()+10*t.ElectionTimeout():
 		err = t.NotLeader()
-	case t.Now >= r.delivery.movedAt+fitness.StallTimeouts*t.ElectionTimeout():
+	case t.Now >= r.delivery.movedAt+r.delivery.patience(t):
 		err = fmt.Errorf("%w: committed entries do not reach node %s", proto.ErrNotAccepted, t.ID())
 	default:
 		return

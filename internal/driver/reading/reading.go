@@ -18,6 +18,7 @@ type Wait struct {
 	Notify    func() // called if the read is slow; may be nil
 	remote    bool   // from another member, which itself waits until it has applied the index
 	Forwarded bool   // a leader has reported that MinIndex is committed
+	Bytes     int    // with Forwarded: of the commands, which have to come back to this node
 	OfLog     bool   // its caller needs no state, so a witness takes it too
 	Others    int    // how many more readers it stands for; only the loop uses it once it has the read
 

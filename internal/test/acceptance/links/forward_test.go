@@ -188,3 +188,23 @@ func TestSlowCommandThroughAFollowerOutlastsAHandover(t *testing.T) {
 		})
 	}
 }
+
+// The leader answers long before the command has come back to the member that has forwarded it.
+func TestLargeCommandReturnsOverAThinLink(t *testing.T) {
+	for name, call := range calls {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				s := newSite(t, link{Wire: testenv.Wire{Rate: thinnest, Buffer: proxy}}, false, scriptedOptions())
+				s.startAll()
+				s.MakeLeader("a")
+				time.Sleep(fixture.ConvergeTime)
+				small, err := call(s.Node("c"), context.Background(), nil)
+				require.NoError(t, err)
+				_, err = call(s.Node("c"), context.Background(), make([]byte, 512<<10))
+				require.NoError(t, err)
+				require.Equal(t, small.Index+1, s.Status("a").LastIndex)
+			})
+		})
+	}
+}
