@@ -29,7 +29,7 @@ type flight struct {
 	leftAt     time.Duration
 	isAnswered bool
 
-	kept map[proto.Index][]byte // by the [responseKeeper]
+	kept keptResponses // by the [responseKeeper]
 
 	// Callers use these too.
 	waiting atomic.Int32 // callers that have not left
@@ -171,6 +171,7 @@ func (f *flight) Answered(response *proto.ForwardResponse) (last proto.Index, er
 			last = max(last, p.result.Index)
 		}
 	}
+	f.replica.responses.limit(f, last)
 	return last, nil
 }
 

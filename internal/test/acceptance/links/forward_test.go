@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"runtime"
 	"strconv"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
+	"weak"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -207,4 +209,55 @@ func TestLargeCommandReturnsOverAThinLink(t *testing.T) {
 			})
 		})
 	}
+}
+
+// bulky is a state machine with huge responses, which tells how many of them are still in memory.
+type bulky struct {
+	fixture.Counter
+	size int
+
+	mu        sync.Mutex
+	responses []weak.Pointer[byte]
+}
+
+func (m *bulky) Apply([]byte) ([]byte, error) {
+	response := make([]byte, m.size)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.responses = append(m.responses, weak.Make(&response[0]))
+	return response, nil
+}
+
+func (m *bulky) heldBytes() (held int) {
+	runtime.GC()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, response := range m.responses {
+		if response.Value() != nil {
+			held += m.size
+		}
+	}
+	return held
+}
+
+// Until a call is answered, the response to any equal command may be its own.
+func TestUnansweredCallHoldsFewResponsesOfOthers(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		machines := map[raft.NodeID]*bulky{"a": {size: 1}, "b": {size: 16 << 20}, "c": {size: 1}}
+		c := fixture.StartCluster(t, 3, fixture.Options{Configure: fixture.Forwarding, Machine: func(id raft.NodeID) raft.StateMachine { return machines[id] }})
+		c.MakeLeader("a")
+		c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+			call, isCall := fixture.ForwardedCallIn(message)
+			return raft.Verdict{Drop: isCall && string(call.Payload) == "scan"}
+		})
+		lost := c.ProposeLater(t.Context(), "b", "scan")
+		time.Sleep(fixture.Heartbeat)
+		for range 20 {
+			c.Propose("a", "scan")
+		}
+		time.Sleep(electionTimeout)
+		assert.LessOrEqual(t, machines["b"].heldBytes(), 256<<20)
+		fixture.RequireUnknown(t, (<-lost).Err)
+	})
 }
