@@ -19,7 +19,9 @@ const electionTimeout = fixture.ElectionTimeout
 
 func TestMain(m *testing.M) { fixture.Main(m) }
 
-func TestHosted(t *testing.T) { fixture.RunHosted(t, TestLeaderThatIsCutOffStopsSoon, TestSlowCommandThroughAFollower) }
+func TestHosted(t *testing.T) {
+	fixture.RunHosted(t, TestLeaderThatIsCutOffStopsSoon, TestSlowCommandThroughAFollower)
+}
 
 // link is a cell of the grid.
 type link struct {
