@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"runtime"
 	"strconv"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
+	"weak"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -172,5 +174,92 @@ func TestLostCallEndsBesideASlowOne(t *testing.T) {
 		fixture.RequireUnknown(t, (<-c.ProposeLater(t.Context(), "b", "lost")).Err)
 		require.InDelta(t, 10*electionTimeout, time.Since(began), float64(fixture.Heartbeat))
 		require.NoError(t, (<-slow).Err)
+	})
+}
+
+// A leader that hands over still answers the commands that it has accepted, its guests' like its own callers'.
+func TestSlowCommandThroughAFollowerOutlastsAHandover(t *testing.T) {
+	for _, successor := range []raft.NodeID{"b", "c"} {
+		t.Run(string(successor), func(t *testing.T) {
+			throughFollower(t, func(c *fixture.Cluster, call func(string) (raft.Result, error)) {
+				transferred := make(chan error, 1)
+				time.AfterFunc(time.Second, func() { transferred <- c.Node("a").TransferLeadership(c.T.Context(), successor) })
+				_, err := call("12s")
+				assert.NoError(c.T, <-transferred)
+				assert.NoError(c.T, err)
+				time.Sleep(time.Second) // the others apply it too
+			})
+		})
+	}
+}
+
+// The leader answers long before the command has come back to the member that has forwarded it.
+func TestLargeCommandReturnsOverAThinLink(t *testing.T) {
+	for name, call := range calls {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				s := newSite(t, link{Wire: testenv.Wire{Rate: thinnest, Buffer: proxy}}, false, scriptedOptions())
+				s.startAll()
+				s.MakeLeader("a")
+				time.Sleep(fixture.ConvergeTime)
+				small, err := call(s.Node("c"), context.Background(), nil)
+				require.NoError(t, err)
+				_, err = call(s.Node("c"), context.Background(), make([]byte, 512<<10))
+				require.NoError(t, err)
+				require.Equal(t, small.Index+1, s.Status("a").LastIndex)
+			})
+		})
+	}
+}
+
+// bulky is a state machine with huge responses, which tells how many of them are still in memory.
+type bulky struct {
+	fixture.Counter
+	size int
+
+	mu        sync.Mutex
+	responses []weak.Pointer[byte]
+}
+
+func (m *bulky) Apply([]byte) ([]byte, error) {
+	response := make([]byte, m.size)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.responses = append(m.responses, weak.Make(&response[0]))
+	return response, nil
+}
+
+func (m *bulky) heldBytes() (held int) {
+	runtime.GC()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, response := range m.responses {
+		if response.Value() != nil {
+			held += m.size
+		}
+	}
+	return held
+}
+
+// Until a call is answered, the response to any equal command may be its own.
+func TestUnansweredCallHoldsFewResponsesOfOthers(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		machines := map[raft.NodeID]*bulky{"a": {size: 1}, "b": {size: 16 << 20}, "c": {size: 1}}
+		c := fixture.StartCluster(t, 3, fixture.Options{Configure: fixture.Forwarding, Machine: func(id raft.NodeID) raft.StateMachine { return machines[id] }})
+		c.MakeLeader("a")
+		c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+			call, isCall := fixture.ForwardedCallIn(message)
+			return raft.Verdict{Drop: isCall && string(call.Payload) == "scan"}
+		})
+		lost := c.ProposeLater(t.Context(), "b", "scan")
+		time.Sleep(fixture.Heartbeat)
+		for range 20 {
+			c.Propose("a", "scan")
+		}
+		time.Sleep(electionTimeout)
+		assert.LessOrEqual(t, machines["b"].heldBytes(), 256<<20)
+		fixture.RequireUnknown(t, (<-lost).Err)
 	})
 }
