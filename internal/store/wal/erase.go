@@ -77,9 +77,8 @@ func (s *segment) blankHead(run span, compacted uint64, blank Blanker) ([]byte, 
 // eraser is one erasure.
 type eraser struct {
 	*journal
-	ctx       context.Context
-	guard     Guard
-	confirmed uint64 // next, after the last call of confirm
+	ctx   context.Context
+	guard Guard
 }
 
 // erase has the dead bodies erased, and then clears what files hold from an earlier use. Erasures run one at a time, so
@@ -117,7 +116,8 @@ func (e *eraser) repeat(step func() (isLast bool, err error)) (err error) {
 }
 
 // confirm writes an empty batch, which proves that all before it were durable. Otherwise recovery could take the last of them
-// for torn, and drop it: the one with a body that is half overwritten, or the one that has discarded it.
+// for torn, and drop it: the one with a body that is half overwritten, or the one that has discarded it. It never writes
+// two in a row, or erasures that are repeated on a full disk would use up the reserve.
 func (e *eraser) confirm() error {
 	if e.confirmed == e.next {
 		return nil

@@ -215,6 +215,19 @@ func TestEraseOnAFullVolumeLeavesTheLogUsable(t *testing.T) {
 	require.NoError(t, log.Close())
 }
 
+// The reserve is for votes and compactions. A caller may repeat an erasure until there is space.
+func TestRepeatedErasureOnAFullVolumeLeavesTheReserve(t *testing.T) {
+	t.Parallel()
+	log, disk := openOnVolume(t, 1<<20, keepingReserve)
+	require.NoError(t, log.Append(Batch{Runs: []Run{newRun(1, 1, "secret", "kept")}}))
+	require.NoError(t, log.Append(Batch{Compact: Position{1, 1}}))
+	fillVolume(t, disk)
+	for range log.MeasureSpace(false).Secured / headBytes {
+		require.ErrorIs(t, log.Erase(t.Context(), blankEntries), ErrNoSpace)
+	}
+	require.NoError(t, log.Append(Batch{State: []byte("vote")}))
+}
+
 func TestEraseHidesNoDamage(t *testing.T) {
 	t.Parallel()
 	disk := vfs.NewMemory()

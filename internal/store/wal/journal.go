@@ -27,6 +27,7 @@ type journal struct {
 	position   int64    // in the last segment, where the next batch goes
 	next       uint64   // its number
 	previous   uint32   // the checksum of the one before
+	confirmed  uint64   // next, after the last empty batch of an erasure
 	failed     error    // of an earlier call; prevents further writes. Only the holder of the turn sets it
 	buffer     []byte   // head and records of a batch
 	pieces     [][]byte // of a batch
