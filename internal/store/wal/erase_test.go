@@ -228,6 +228,21 @@ func TestRepeatedErasureOnAFullVolumeLeavesTheReserve(t *testing.T) {
 	require.NoError(t, log.Append(Batch{State: []byte("vote")}))
 }
 
+// Only a log that goes on can be compacted past the loss. Open would refuse it.
+func TestEraseOfAMissingSegmentLeavesTheLogUsable(t *testing.T) {
+	t.Parallel()
+	disk := vfs.NewMemory()
+	log := openLog(t, disk, inline(2<<10))
+	fillTo(t, log, 2, 99)
+	require.NoError(t, log.Append(Batch{Compact: Position{1, 1}}))
+	require.NoError(t, disk.Remove(log.segments[0].name))
+	require.ErrorAs(t, log.Erase(t.Context(), blankEntries), new(*CorruptError))
+	require.NoError(t, log.Append(Batch{Compact: log.Contents().Last}))
+	require.NoError(t, log.Erase(t.Context(), blankEntries))
+	require.NoError(t, log.Close())
+	require.NoError(t, openLog(t, disk, inline(2<<10)).Close())
+}
+
 func TestEraseHidesNoDamage(t *testing.T) {
 	t.Parallel()
 	disk := vfs.NewMemory()

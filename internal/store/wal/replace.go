@@ -107,8 +107,8 @@ func (r *replacement) copyUpTo(end int64) error {
 
 // replace durably gives the copy the name of the segment.
 func (r *replacement) replace() error {
-	if err := r.old.checkName(); err != nil { // the copy must not hide that
-		return r.fail(err)
+	if err := r.old.checkName(); err != nil { // the copy must not hide that, and an Append checks its own file
+		return err
 	}
 	if err := r.swap(); err != nil {
 		return err
