@@ -215,6 +215,34 @@ func TestEraseOnAFullVolumeLeavesTheLogUsable(t *testing.T) {
 	require.NoError(t, log.Close())
 }
 
+// The reserve is for votes and compactions. A caller may repeat an erasure until there is space.
+func TestRepeatedErasureOnAFullVolumeLeavesTheReserve(t *testing.T) {
+	t.Parallel()
+	log, disk := openOnVolume(t, 1<<20, keepingReserve)
+	require.NoError(t, log.Append(Batch{Runs: []Run{newRun(1, 1, "secret", "kept")}}))
+	require.NoError(t, log.Append(Batch{Compact: Position{1, 1}}))
+	fillVolume(t, disk)
+	for range log.MeasureSpace(false).Secured / headBytes {
+		require.ErrorIs(t, log.Erase(t.Context(), blankEntries), ErrNoSpace)
+	}
+	require.NoError(t, log.Append(Batch{State: []byte("vote")}))
+}
+
+// Only a log that goes on can be compacted past the loss. Open would refuse it.
+func TestEraseOfAMissingSegmentLeavesTheLogUsable(t *testing.T) {
+	t.Parallel()
+	disk := vfs.NewMemory()
+	log := openLog(t, disk, inline(2<<10))
+	fillTo(t, log, 2, 99)
+	require.NoError(t, log.Append(Batch{Compact: Position{1, 1}}))
+	require.NoError(t, disk.Remove(log.segments[0].name))
+	require.ErrorAs(t, log.Erase(t.Context(), blankEntries), new(*CorruptError))
+	require.NoError(t, log.Append(Batch{Compact: log.Contents().Last}))
+	require.NoError(t, log.Erase(t.Context(), blankEntries))
+	require.NoError(t, log.Close())
+	require.NoError(t, openLog(t, disk, inline(2<<10)).Close())
+}
+
 func TestEraseHidesNoDamage(t *testing.T) {
 	t.Parallel()
 	disk := vfs.NewMemory()
