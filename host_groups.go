@@ -54,6 +54,6 @@ func (h *Host) Nodes() iter.Seq2[GroupID, *Node] {
 // only once a leader has added it. The error matches [ErrDataDirInUse] if the replica is running. If ctx ends, the
 // deletion may still happen.
 //
-// The replica's commands are then erased from the files of the shared log, with the limits of [Node.TakeSnapshot]. A further
+// The replica's commands are then erased from the files of the shared log, with the limits of [Node.TakeSnapshot]. Any further
 // call completes the erasure after an error, and a start does so after a crash.
 func (h *Host) Delete(ctx context.Context, group GroupID) error { return h.engine.Delete(ctx, group) }

@@ -61,8 +61,8 @@ func (h *hostHandler) deleteReplica(r *http.Request, group raft.GroupID) error {
 	switch {
 	case err != nil:
 		return err
-	case h.checkReplica(group) != nil: // so the request may be repeated
-		return nil
+	case h.checkReplica(group) != nil: // so the request may be repeated, which completes the erasure
+		return h.host.Delete(ctx, group)
 	case ok && errors.Is(node.Err(), raft.ErrRemoved), (!ok || node.Err() != nil) && h.isRemoved(group):
 	case mustBeRemoved:
 		return errcode.NotRemoved.Errorf("the replica does not know of a removal")

@@ -40,7 +40,10 @@ func (c replicaCommand) run(t *tool, ctx context.Context) error {
 		}
 	}
 	slices.Sort(groups)
-	if c.method == http.MethodDelete && len(groups) == 0 { // the command may be a repetition
+	if c.method == http.MethodDelete && len(groups) == 0 { // the command may be a repetition, which completes the erasure
+		if err := t.call(ctx, []node{host}, request{method: c.method, path: fmt.Sprint("/groups/", wanted[0][0], "?removed=true")}, new(object)); err != nil {
+			return err
+		}
 		return t.printf(object{"id": id, "groups": []raft.GroupID{}}, "%s has no such replica.", id)
 	}
 	if err := c.check(t, f, wanted, groups); err != nil {

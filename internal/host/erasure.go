@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	iofs "io/fs"
+	"sync"
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
@@ -11,12 +12,9 @@ import (
 	"github.com/raft/raft/internal/store/wal"
 )
 
-// EraseLog implements [store.LogWriter].
-func (t *Tenant) EraseLog(ctx context.Context) error { return t.host.eraseLog(ctx, t.key()) }
-
-// eraseLog removes from the files of the log what some groups have discarded. The saves of all groups go on between its steps.
-func (h *Host) eraseLog(ctx context.Context, keys ...uint64) error {
-	return h.log.Erase(ctx, h.betweenWrites, store.BlankEntries, keys...)
+// EraseLog implements [store.LogWriter]. The saves of all groups go on between its steps.
+func (t *Tenant) EraseLog(ctx context.Context) error {
+	return t.host.log.Erase(ctx, t.host.betweenWrites, store.BlankEntries, t.key())
 }
 
 // betweenWrites is a [wal.Guard].
@@ -34,15 +32,49 @@ func (h *Host) betweenWrites(step func() error) error {
 	return err
 }
 
-// eraseDeleted durably removes the directory and the entries of a replica that has a tombstone.
-func (h *Host) eraseDeleted(group proto.GroupID, generation uint64) error {
-	if err := vfs.RemoveAll(h.settings.FS, h.settings.Dir+groupsDir+"/"+dirName(group, generation)); err != nil {
-		return err
+// unerased is the groups with a tombstone whose entries may still be in the files.
+type unerased struct {
+	erasing chan struct{} // holds a value while a caller erases
+
+	mu   sync.Mutex // guards keys
+	keys []uint64
+}
+
+func (u *unerased) add(keys ...uint64) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.keys = append(u.keys, keys...)
+}
+
+func (u *unerased) take() (keys []uint64) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	keys, u.keys = u.keys, nil
+	return keys
+}
+
+// removeDir removes the directory of a replica that has a tombstone.
+func (h *Host) removeDir(group proto.GroupID, generation uint64) error {
+	return vfs.RemoveAll(h.settings.FS, h.settings.Dir+groupsDir+"/"+dirName(group, generation))
+}
+
+// eraseDeleted durably erases what is left of all deleted replicas. So callers at the same time share the syncs, and any
+// call completes what an error has left.
+func (h *Host) eraseDeleted(guard wal.Guard) error {
+	h.unerased.erasing <- struct{}{}
+	defer func() { <-h.unerased.erasing }()
+	keys := h.unerased.take()
+	if len(keys) == 0 {
+		return nil
 	}
-	if err := h.syncGroupsDir(); err != nil {
-		return err
+	err := h.syncGroupsDir()
+	if err == nil {
+		err = h.log.Erase(context.Background(), guard, store.BlankEntries, keys...)
 	}
-	return h.eraseLog(context.Background(), uint64(group))
+	if err != nil {
+		h.unerased.add(keys...)
+	}
+	return err
 }
 
 func (h *Host) syncGroupsDir() error {
@@ -54,14 +86,11 @@ func (h *Host) syncGroupsDir() error {
 
 // resumeErasures follows removeDeletedDirs. It erases the entries of deleted replicas, because a crash may have interrupted that.
 // A full disk does not prevent the start.
-func (h *Host) resumeErasures(deleted []uint64) error {
-	if len(deleted) == 0 || h.DamageAtStart != nil {
+func (h *Host) resumeErasures() error {
+	if h.DamageAtStart != nil {
 		return nil
 	}
-	if err := h.syncGroupsDir(); err != nil {
-		return err
-	}
-	err := h.log.Erase(context.Background(), wal.Unguarded, store.BlankEntries, deleted...)
+	err := h.eraseDeleted(wal.Unguarded)
 	if errors.Is(err, wal.ErrNoSpace) {
 		return h.log.Err()
 	}

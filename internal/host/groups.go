@@ -80,7 +80,7 @@ func (h *Host) start(t *Tenant) {
 }
 
 // Delete removes the replica of a group, which must have ended, and may block for long. It first makes a tombstone
-// durable, so that a crash leaves the whole replica or none. A further call erases what an error has left.
+// durable, so that a crash leaves the whole replica or none. Any further call erases what an error has left.
 func (h *Host) Delete(group proto.GroupID) error {
 	t, err := h.beginDeleting(group)
 	if err != nil {
@@ -89,7 +89,10 @@ func (h *Host) Delete(group proto.GroupID) error {
 	if t != nil {
 		err = h.remove(t)
 	} else if l, _ := h.label(group); l.state == labelDeleted { // Open has checked the labels
-		err = h.eraseDeleted(group, l.generation)
+		err = h.removeDir(group, l.generation)
+	}
+	if err == nil {
+		err = h.eraseDeleted(h.betweenWrites)
 	}
 	if err != nil {
 		return fmt.Errorf("raft: host %s cannot delete group %d: %w", h.settings.ID, group, store.WithDiskFull(store.DiskError(err)))
@@ -103,7 +106,8 @@ func (h *Host) remove(t *Tenant) error {
 	isDeleted := err == nil
 	if isDeleted {
 		t.withdraw()
-		err = h.eraseDeleted(t.Group, t.label.generation)
+		err = h.removeDir(t.Group, t.label.generation)
+		h.unerased.add(t.key())
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()

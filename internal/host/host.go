@@ -30,11 +30,12 @@ type Host struct {
 
 	DamageAtStart error // for which it has given up its log; nil: it had none
 
-	writer  writer
-	gauge   wal.Gauge
-	routes  *route.Table
-	pulses  pulses
-	rosters rosters
+	writer   writer
+	gauge    wal.Gauge
+	routes   *route.Table
+	pulses   pulses
+	rosters  rosters
+	unerased unerased
 
 	isIntroduced atomic.Bool // all groups of the linked peers have sent their heartbeats since the start
 	freeWatch    freeWatch
@@ -115,6 +116,7 @@ func Open(settings Settings, env Env) (*Host, error) {
 		settings: settings, env: env, log: log, DamageAtStart: damage, Budgets: replica.NewBudgets(settings.MemoryBytes, settings.SnapshotRate),
 		tenants: map[proto.GroupID]*Tenant{}, refusals: map[proto.GroupID]error{}, missed: map[proto.GroupID]time.Duration{},
 		heldBy: map[proto.GroupID][]proto.NodeID{}, outdated: map[proto.GroupID]identity{}, outdatedBy: "the host detected that before its last start",
+		unerased: unerased{erasing: make(chan struct{}, 1)},
 		pulses: pulses{
 			exchange: pulse.New(pulse.Settings{HeartbeatInterval: settings.HeartbeatInterval, ElectionTimeout: settings.ElectionTimeout, MaxGroups: settings.MaxGroups}, settings.Random),
 			prober:   reach.New(reach.Settings{HeartbeatInterval: settings.HeartbeatInterval, ElectionTimeout: settings.ElectionTimeout}),
@@ -175,7 +177,6 @@ func (h *Host) load() error {
 	if owner != nil && proto.NodeID(owner) != id {
 		return fmt.Errorf("it is the directory of host %s: each host needs its own", owner)
 	}
-	var deleted []uint64
 	for _, key := range h.log.Keys() {
 		l, err := h.label(proto.GroupID(key))
 		if err != nil {
@@ -186,7 +187,7 @@ func (h *Host) load() error {
 			h.setTenant(proto.GroupID(key), h.newTenant(proto.GroupID(key), l, byStart))
 		}
 		if l.state == labelDeleted {
-			deleted = append(deleted, key)
+			h.unerased.add(key)
 		}
 		if l.outdated != (identity{}) {
 			h.outdated[proto.GroupID(key)] = l.outdated
@@ -200,7 +201,7 @@ func (h *Host) load() error {
 	if err := h.removeDeletedDirs(); err != nil {
 		return err
 	}
-	return h.resumeErasures(deleted)
+	return h.resumeErasures()
 }
 
 // label returns the durable label of a group.

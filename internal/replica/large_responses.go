@@ -17,7 +17,7 @@ const (
 	largeResponse = 64 << 10
 
 	// maxSentResponse bounds a response that has to travel, because it repeats one from before the call.
-	maxSentResponse = wire.MaxFrame / 2
+	maxSentResponse = wire.MaxFrame - 1<<20
 
 	// maxKeptBytes bounds the responses that a flight holds, once they outnumber its commands.
 	maxKeptBytes = 256 << 20

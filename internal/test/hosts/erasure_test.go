@@ -2,12 +2,16 @@ package hosts_test
 
 import (
 	"bytes"
+	"net/http"
+	"net/http/httptest"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/admin"
 	"github.com/raft/raft/internal/store/vfs"
 	"github.com/raft/raft/internal/test/testenv"
 )
@@ -100,6 +104,33 @@ func TestDeleteErasesOnAFullDisk(t *testing.T) {
 		used, _ := disk.Used()
 		disk.SetCapacity(used)
 		require.NoError(t, f.host("a").Delete(f.context(), 2))
+		require.False(t, holdsSecret(disk))
+	})
+}
+
+// The replica is gone after the first request, and its entries are not.
+func TestRepeatedRequestCompletesAnErasure(t *testing.T) {
+	t.Parallel()
+	withSecret(t, "", func(t *testing.T, f *fleet) {
+		require.NoError(t, f.node("a", 2).Stop(f.context()))
+		disk, handler := f.machines["a"].disk, admin.HostHandler(f.host("a"), admin.Options{AllowChanges: true, AllowDelete: true, Authenticated: true})
+		request := func() int {
+			response := httptest.NewRecorder()
+			handler.ServeHTTP(response, httptest.NewRequestWithContext(f.context(), http.MethodDelete, "http://localhost/groups/2", nil))
+			return response.Code
+		}
+		disk.Inject(func(op vfs.Op) error {
+			if op.Kind == vfs.OpSyncDir {
+				return syscall.ENOSPC
+			}
+			return nil
+		})
+		require.NotEqual(t, http.StatusOK, request())
+		require.NotEqual(t, http.StatusOK, request())
+		require.False(t, f.has("a", 2))
+		require.True(t, holdsSecret(disk))
+		disk.Inject(nil)
+		require.Equal(t, http.StatusOK, request())
 		require.False(t, holdsSecret(disk))
 	})
 }

@@ -113,7 +113,7 @@ func TestRepeatedCommandHasItsLargeResponse(t *testing.T) {
 		c.MakeLeader("a")
 		place := raft.SessionPlace{Session: c.Session("a").ID(), Sequence: 1, FirstAwaited: 1}
 		for _, id := range []raft.NodeID{"b", "b", "c", "a"} {
-			result, err := c.Node(id).ProposeInSession(t.Context(), place, []byte("100001"))
+			result, err := c.Node(id).ProposeInSession(fixture.TimeoutContext(t), place, []byte("100001"))
 			require.NoError(t, err)
 			require.True(t, bytes.Equal(responseOf(100001), result.Response))
 			clear(result.Response)
