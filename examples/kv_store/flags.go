@@ -216,9 +216,9 @@ func find(members []member, id raft.NodeID) member {
 	return member{}
 }
 
-// splitList splits at commas and white space. An empty list has one empty item.
+// splitList splits at commas and white space, and drops the byte order mark of a list from a file. An empty list has one empty item.
 func splitList(list string) []string {
-	list = regexp.MustCompile(`\s*=\s*`).ReplaceAllString(strings.Trim(list, ", \t\r\n"), "=")
+	list = regexp.MustCompile(`\s*=\s*`).ReplaceAllString(strings.Trim(list, "\ufeff, \t\r\n"), "=")
 	return regexp.MustCompile(`[\s,]+`).Split(list, -1)
 }
 
