@@ -56,5 +56,9 @@ func TestTokenOfTheHandlerIsAccepted(t *testing.T) {
 		s.run("snapshot", 0, "")
 		s.env["RAFTCTL_TOKEN"] = "secret"
 		s.run("backup f", 0, "")
+		s.env["RAFTCTL_TOKEN"] = "\ufeffsecret\r"
+		s.run("snapshot", 0, "")
+		s.env["RAFTCTL_TOKEN"] = "\xff\xfesecret\r" // what a shell leaves of UTF-16
+		s.run("snapshot", exitUsage, `\$RAFTCTL_TOKEN begins with the mark of UTF-16`)
 	})
 }

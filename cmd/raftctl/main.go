@@ -133,7 +133,7 @@ func (t *tool) run(ctx context.Context, args []string) error {
 	if t.help {
 		return c.printHelp(t.stdout, flags)
 	}
-	if err := errors.Join(c.check(flags, rest), t.settings.check()); err != nil {
+	if err := errors.Join(c.check(flags, rest), t.settings.check(), t.checkEnvironment(c)); err != nil {
 		return exitError{err, exitUsage}
 	}
 	t.command, t.args = c, rest

@@ -215,7 +215,7 @@ func bestInformed(nodes []node) node {
 }
 
 func (t *tool) baseURLs() ([]string, error) {
-	bases := strings.FieldsFunc(cmp.Or(t.addr, t.getenv("RAFTCTL_ADDR")), func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
+	bases := strings.FieldsFunc(cmp.Or(t.addr, t.variable("RAFTCTL_ADDR")), func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
 	if len(bases) == 0 {
 		return nil, errors.New("no node to ask: set -addr or $RAFTCTL_ADDR to the URL of an admin handler")
 	}
