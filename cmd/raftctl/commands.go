@@ -168,7 +168,8 @@ the host. -force stops one even if its group has no majority without it.`,
 		summary: "delete replicas on a host, with their logs and snapshots",
 		details: `GROUPS is a number, or a list such as 1-8,17. The members of the groups do not change. The handler
 needs AllowDelete, unless the group has removed the replica. -force deletes one even if
-no majority runs without it, WHICH CAN LOSE ACKNOWLEDGED COMMANDS.`,
+no majority runs without it, WHICH CAN LOSE ACKNOWLEDGED COMMANDS. It also accepts a group
+that no host has.`,
 		example: "replica delete host2 17",
 	},
 	{
@@ -197,6 +198,20 @@ func findCommand(words []string) (c *command, args []string) {
 		}
 	}
 	return nil, nil
+}
+
+// unknownCommand names the commands that begin with a word, if there are any.
+func unknownCommand(word string) error {
+	var names []string
+	for _, c := range commands {
+		if strings.HasPrefix(c.names[0], strings.ToLower(word)+" ") {
+			names = append(names, c.names[0])
+		}
+	}
+	if len(names) == 0 {
+		return failf(exitUsage, "unknown command %q", word)
+	}
+	return failf(exitUsage, "%q needs its second word: want %s", word, strings.Join(names, ", "))
 }
 
 func (c *command) usage() string { return strings.TrimSpace(c.names[0] + " " + c.args) }

@@ -128,7 +128,7 @@ func (t *tool) run(ctx context.Context, args []string) error {
 	}
 	c, rest := findCommand(words)
 	if c == nil {
-		return failf(exitUsage, "unknown command %q", words[0])
+		return unknownCommand(words[0])
 	}
 	if t.help {
 		return c.printHelp(t.stdout, flags)

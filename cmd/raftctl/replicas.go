@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 
@@ -40,6 +41,11 @@ func (c replicaCommand) run(t *tool, ctx context.Context) error {
 		}
 	}
 	slices.Sort(groups)
+	if c.method == http.MethodDelete && !t.force { // only -force deletes the last replica of a group
+		if err := wanted.checkWithin(slices.Collect(maps.Keys(f.replicas)), "on these hosts"); err != nil {
+			return fmt.Errorf("%w, and nothing is changed: if it is deleted already, leave it out, or accept that with -force", err)
+		}
+	}
 	if c.method == http.MethodDelete && len(groups) == 0 { // the command may be a repetition
 		return t.printf(object{"id": id, "groups": []raft.GroupID{}}, "%s has no such replica.", id)
 	}
