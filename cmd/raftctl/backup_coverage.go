@@ -25,6 +25,9 @@ func (t *tool) askAllGroups(ctx context.Context) (f fleet, isComplete bool, err 
 		return f, false, err
 	}
 	absent, incomplete := f.absent(), f.incomplete()
+	unasked := f.unasked()
+	// A list that lacks some hosts may also lack one that none of these knows.
+	hidden := len(absent) + min(1, len(unasked))
 	isUnexplained := func(id raft.NodeID) bool { return len(absent) == 0 && !f.missesReplica(id) } // so the group is on unknown hosts
 	switch {
 	case t.only != nil:
@@ -35,6 +38,8 @@ func (t *tool) askAllGroups(ctx context.Context) (f fleet, isComplete bool, err 
 	case f.mayHideGroup(len(absent)+len(incomplete)) || slices.ContainsFunc(incomplete, isUnexplained):
 		return f, false, failf(exitUnhealthy, `the hosts %v may lack replicas (see "raftctl status"), and so the set may lack groups: `+
 			"give -addr all hosts, or accept that with -force", incomplete)
+	case f.mayHideGroup(hidden):
+		return f, false, failf(exitUnhealthy, "the hosts %v seem to run but cannot be asked, so the set may lack groups: give -addr all hosts, or accept that with -force", unasked)
 	}
 	if len(absent) > 0 {
 		t.warnf("the hosts %v do not answer or are not in -addr. The set lacks any group that only they have.", absent)
@@ -42,7 +47,7 @@ func (t *tool) askAllGroups(ctx context.Context) (f fleet, isComplete bool, err 
 	if len(incomplete) > 0 {
 		t.warnf("the hosts %v may lack replicas. The set lacks any group that no other host has.", incomplete)
 	}
-	return f, len(incomplete) == 0 && (t.only != nil || !f.mayHideGroup(len(absent))), nil
+	return f, len(incomplete) == 0 && (t.only != nil || !f.mayHideGroup(hidden)), nil
 }
 
 // incomplete returns the hosts that answer, and may lack replicas on which groups count.

@@ -169,3 +169,24 @@ func TestReplacingAllStatesWaitsForAChangeOfTheMembers(t *testing.T) {
 		require.Zero(t, refusals)
 	})
 }
+
+// No host that a knows has group 7, but b and c might know one.
+func TestSetFromAPartOfTheHostsIsNotComplete(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		r := newRack(s, "abcd", 1)
+		r.found(7, "bcd")
+		time.Sleep(3 * time.Second)
+		s.run("backup set -addr "+r.addresses["a"], exitUnhealthy, `the hosts \[b c\] seem to run.*give -addr all hosts`)
+		s.run("backup set -force -addr "+r.addresses["a"], 0, "may lack groups, and is written, with group 1 ")
+		s.run("backup part -only 1 -addr "+r.addresses["a"], 0, "complete, with group 1 ")
+	})
+}
+
+func TestSetIsNotRestoredIntoASet(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		newRack(s, "abc", 1)
+		s.run("backup set", 0, "complete")
+		s.run("restore set set x x:1", exitFailed, "set has a set of backups")
+		require.NoDirExists(t, "set/groups")
+	})
+}

@@ -111,6 +111,15 @@ func (f fleet) absent() []raft.NodeID {
 	return slices.Sorted(maps.Keys(found))
 }
 
+// unasked returns the absent voters that run, as far as the hosts that answer know. They show that -addr lacks hosts.
+func (f fleet) unasked() []raft.NodeID {
+	return slices.DeleteFunc(f.absent(), func(id raft.NodeID) bool {
+		return !slices.ContainsFunc(f.overviews, func(o raft.HostOverview) bool {
+			return slices.ContainsFunc(o.Status.Peers, func(p raft.HostPeer) bool { return p.ID == id && !p.Absent })
+		})
+	})
+}
+
 // isSpare reports whether a host runs beside the groups and has no part in any, as a new or a retired one does.
 func (f fleet) isSpare(o raft.HostOverview) bool {
 	hasIt := func(r replica) bool {

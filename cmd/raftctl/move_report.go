@@ -111,6 +111,8 @@ func (m *mover) report(o placement.Outcome, isReached bool) error {
 		verdict, failure = "The rest is left.", failf(exitFailed, "not all groups could move: mend the causes, and repeat the command")
 	case !m.goal.Balance:
 		verdict = fmt.Sprintf("No group has %s as a member.", joinIDs(m.goal.Retire))
+	case len(m.leftOut()) > 0:
+		verdict = fmt.Sprintf("The hosts are balanced, except for %v, which are drained or down.", m.leftOut())
 	}
 	outcome := object{"moved": o.Moved, "deleted": o.Deleted, "done": isReached, "problems": append([]string{}, problems...), "left": o.Left}
 	return cmp.Or(m.print(outcome, append(rows, row{fmt.Sprintf("Made %s, and deleted %s. %s", count(o.Moved, "move"), count(o.Deleted, "removed replica"), verdict)})...), failure)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -51,7 +52,7 @@ func (m *mover) run(ctx context.Context) (err error) {
 	if absent := slices.DeleteFunc(m.fleet.absent(), m.retires); len(absent) > 0 {
 		m.warnf("the hosts %v do not answer or are not in -addr. They count as down.", absent)
 	}
-	if err := m.checkRetiring(); err != nil {
+	if err := cmp.Or(m.checkHosts(), m.checkRetiring()); err != nil {
 		return err
 	}
 	if m.dryRun {
@@ -72,6 +73,29 @@ func (m *mover) run(ctx context.Context) (err error) {
 		return fmt.Errorf("%w; %d moves are made, and those under way go on: repeat the command", err, outcome.Moved)
 	}
 	return m.report(outcome, err == nil)
+}
+
+// checkHosts refuses a part of the hosts from which the goal would only seem to be reached.
+func (m *mover) checkHosts() error {
+	if len(m.fleet.groups()) == 0 {
+		return errors.New("the hosts that answer have no group, and nothing is changed: give -addr all hosts")
+	}
+	if unasked := m.fleet.unasked(); m.goal.Balance && len(unasked) > 0 {
+		return fmt.Errorf("the hosts %v seem to run but cannot be asked, and nothing is changed: give -addr all hosts", unasked)
+	}
+	return nil
+}
+
+// leftOut returns the hosts that could take no replica, sorted.
+func (m *mover) leftOut() []raft.NodeID {
+	ids := m.fleet.absent()
+	for _, o := range m.fleet.overviews {
+		if o.Status.Draining {
+			ids = append(ids, o.Status.ID)
+		}
+	}
+	slices.Sort(ids)
+	return ids
 }
 
 // checkRetiring refuses a name that nothing knows, because a script would go on to wipe the host that was meant. Only a recovery

@@ -142,3 +142,22 @@ func TestRebalanceTakesAMajorityOutOfAZone(t *testing.T) {
 		require.Equal(t, []int{1, 1, 2, 2}, r.replicas("abcd"))
 	})
 }
+
+func TestMovesDoNotSucceedOnAPartOfTheHosts(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		r := newRack(s, "abcd", 4)
+		for _, command := range []string{"rebalance", "retire d"} {
+			s.run(command+" -yes -addr "+r.addresses["d"], exitFailed, "have no group.*give -addr all hosts")
+		}
+		s.run("rebalance -yes -addr "+r.addresses["a"], exitFailed, `the hosts \[b c\] seem to run.*give -addr all hosts`)
+	})
+}
+
+func TestRebalanceNamesTheHostsThatItLeavesOut(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		r := newRack(s, "abcd", 4)
+		s.run("drain d", 0, "")
+		s.run("rebalance -yes", 0, `balanced, except for \[d\], which are drained or down`)
+		require.Equal(t, []int{0}, r.replicas("d"))
+	})
+}

@@ -55,6 +55,9 @@ func (t *tool) restoreSet(ctx context.Context) error {
 		return err
 	}
 	dir, member := t.args[1], t.member(t.args[2], t.args[3])
+	if hasManifest(dir) {
+		return fmt.Errorf("%s has a set of backups, and nothing is restored: name the data directory of the host", dir)
+	}
 	t.warnOfAddress(member.Address)
 	r := recovery.HostRestore{Member: proto.Member(member), Backups: backups, Draw: rand.Uint64, Progress: t.progress("groups restored")}
 	if err := r.Into(ctx, dir); err != nil {

@@ -98,6 +98,7 @@ func TestHostsWithWitnesses(t *testing.T) {
 		s.run("groups", exitUnhealthy, `2 degraded.*one copy in 2 groups \(1-2\), for up to`)
 		s.run("drain a", exitFailed, "no other voter is fit to lead")
 		r.down("a")
+		time.Sleep(5 * time.Second) // until c misses it
 		s.run("backup set", exitUnhealthy, "only the witness c answers")
 	})
 }
