@@ -128,12 +128,12 @@ func (t *tool) run(ctx context.Context, args []string) error {
 	}
 	c, rest := findCommand(words)
 	if c == nil {
-		return failf(exitUsage, "unknown command %q", words[0])
+		return unknownCommand(words[0])
 	}
 	if t.help {
 		return c.printHelp(t.stdout, flags)
 	}
-	if err := errors.Join(c.check(flags, rest), t.settings.check()); err != nil {
+	if err := errors.Join(c.check(flags, rest), t.settings.check(), t.checkEnvironment(c)); err != nil {
 		return exitError{err, exitUsage}
 	}
 	t.command, t.args = c, rest

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 
@@ -40,6 +41,11 @@ func (c replicaCommand) run(t *tool, ctx context.Context) error {
 		}
 	}
 	slices.Sort(groups)
+	if c.method == http.MethodDelete && !t.force { // only -force deletes the last replica of a group
+		if err := wanted.checkWithin(slices.Collect(maps.Keys(f.replicas)), "on these hosts"); err != nil {
+			return fmt.Errorf("%w, and nothing is changed: if it is deleted already, leave it out, or accept that with -force", err)
+		}
+	}
 	if c.method == http.MethodDelete && len(groups) == 0 { // the command may be a repetition, which completes the erasure
 		if err := t.call(ctx, []node{host}, request{method: c.method, path: fmt.Sprint("/groups/", wanted[0][0], "?removed=true")}, new(object)); err != nil {
 			return err
