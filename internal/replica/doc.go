@@ -12,6 +12,7 @@
 //     gate.go: how readers of the state are kept apart from its replacement.
 //   - waiter.go: how a caller of Propose waits. gathering.go, crowd.go, deferral.go: when a turn is worth its cost.
 //   - forwarding.go, flight.go: how commands get to another node that leads. guests.go, guest_outcomes.go: that node's side.
+//     served_calls.go: how a slow call is told from a lost one. large_responses.go: those that do not travel.
 //   - context_errors.go, retry.go: the errors of calls that are cancelled or retried.
 //   - state_machine.go, applier.go, sessions.go, values.go: the calls of the state machine, and the answers to proposers.
 //     hang.go: a call that does not return.

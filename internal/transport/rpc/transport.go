@@ -3,7 +3,7 @@
 //
 // A [Transport] keeps two connections to each peer that it calls, one for small and
 // urgent requests and one for bulk. It makes them when they are needed. Package wire
-// describes the bytes.
+// describes the bytes, and progress.go when a connection or a request counts as stuck.
 package rpc
 
 import (
