@@ -54,11 +54,12 @@ func (n *node) observe() {
 // memoryUse lists what the node keeps in memory. A bound may be exceeded by one batch.
 func (n *node) memoryUse() []sim.Held {
 	batch := dequeueBytes / wire.EntrySize(len("1.1 get k0")) * replica.ProposalSize(len("1.1 get k0"))
+	queue := n.settings.pending + n.openingBytes() // all of it may be one batch
 	cached, most := n.driver.CachedBytes()
 	held := append(n.held[:0], []sim.Held{
-		{What: "commands in the queue", Bytes: n.replica.Probe().PendingBytes(), Most: n.settings.pending + n.openingBytes()},
+		{What: "commands in the queue", Bytes: n.replica.Probe().PendingBytes(), Most: queue},
 		{What: "commands that are not applied", Bytes: n.driver.UnfinishedBytes(),
-			Most: n.settings.unapplied + min(max(batch, n.settings.largestProposal()), n.settings.pending)},
+			Most: n.settings.unapplied + min(max(batch, n.settings.largestProposal()), queue)},
 		{What: "entries that are on its disk", Bytes: cached, Most: most},
 		{What: "configurations that are over", Bytes: n.driver.OutdatedConfigurations(), Most: 100},
 		{What: "replies in sessions", Bytes: int(n.replica.Probe().Sessions().ReplyBytes()), Most: n.settings.sessionBytes},
