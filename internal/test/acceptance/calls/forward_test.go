@@ -269,7 +269,7 @@ func TestSessionIsOpenedBeforeThereIsALeader(t *testing.T) {
 	})
 }
 
-// The caller has no deadline, so it is the call to the leader that times out.
+// The caller has no deadline, so the call ends because nothing shows that the leader serves it.
 func TestForwardedCommandWhoseCallTimesOut(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

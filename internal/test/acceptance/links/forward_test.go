@@ -263,3 +263,17 @@ func TestUnansweredCallHoldsFewResponsesOfOthers(t *testing.T) {
 		fixture.RequireUnknown(t, (<-lost).Err)
 	})
 }
+
+// Over TCP no timeout ends a call, but the end of its connection does.
+func TestCallWhoseConnectionBreaksHasAnUnknownOutcome(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, link{}, true, scriptedOptions())
+		s.Start(s.IDs...)
+		s.MakeLeader("a")
+		outcome := s.ProposeLater(t.Context(), "b", "3s")
+		time.Sleep(fixture.Heartbeat)
+		s.setWires("a", "b", testenv.Wire{IsCut: true})
+		require.ErrorContains(t, fixture.RequireUnknown(t, (<-outcome).Err), "broke after the request was sent")
+	})
+}
