@@ -9,6 +9,7 @@ import (
 // not with those of other keys. It may have to write a run again, and returns an error that matches ErrNoSpace if that does not
 // fit. Any goroutine may call it before Close, and appends go on between its steps.
 func (s *Shared) Erase(ctx context.Context, guard Guard, blank Blanker, keys ...uint64) error {
+	keys = slices.Compact(slices.Sorted(slices.Values(keys))) // a step counts the bodies of each key
 	return s.erase(ctx, guard, func(e *eraser) error {
 		var segments []*sharedSegment
 		err := e.repeat(func() (bool, error) {

@@ -13,6 +13,7 @@ import (
 	"github.com/raft/raft"
 	"github.com/raft/raft/admin"
 	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
@@ -119,12 +120,7 @@ func TestRepeatedRequestCompletesAnErasure(t *testing.T) {
 			handler.ServeHTTP(response, httptest.NewRequestWithContext(f.context(), http.MethodDelete, "http://localhost/groups/2", nil))
 			return response.Code
 		}
-		disk.Inject(func(op vfs.Op) error {
-			if op.Kind == vfs.OpSyncDir {
-				return syscall.ENOSPC
-			}
-			return nil
-		})
+		refuseSyncsOfDirectories(disk)
 		require.NotEqual(t, http.StatusOK, request())
 		require.NotEqual(t, http.StatusOK, request())
 		require.False(t, f.has("a", 2))
@@ -132,5 +128,31 @@ func TestRepeatedRequestCompletesAnErasure(t *testing.T) {
 		disk.Inject(nil)
 		require.Equal(t, http.StatusOK, request())
 		require.False(t, holdsSecret(disk))
+	})
+}
+
+// The group is owed an erasure twice.
+func TestDeleteAfterAnErasureHasFailedAndTheGroupHasReturned(t *testing.T) {
+	t.Parallel()
+	withSecret(t, "", func(t *testing.T, f *fleet) {
+		disk := f.machines["a"].disk
+		require.NoError(t, f.node("a", 2).Stop(f.context()))
+		refuseSyncsOfDirectories(disk)
+		require.Error(t, f.host("a").Delete(f.context(), 2))
+		disk.Inject(nil)
+		returned, err := f.host("a").Create(f.context(), 2, map[raft.NodeID]string{"a": fixture.AddressOf("a"), "b": fixture.AddressOf("b")})
+		require.NoError(t, err)
+		require.NoError(t, returned.Stop(f.context()))
+		require.NoError(t, f.host("a").Delete(f.context(), 2))
+		require.False(t, holdsSecret(disk))
+	})
+}
+
+func refuseSyncsOfDirectories(disk *vfs.Memory) {
+	disk.Inject(func(op vfs.Op) error {
+		if op.Kind == vfs.OpSyncDir {
+			return syscall.ENOSPC
+		}
+		return nil
 	})
 }
