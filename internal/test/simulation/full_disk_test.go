@@ -160,6 +160,11 @@ func (n *node) noteWanted(request *proto.AppendEntries) {
 
 func (m *hostMachine) isShortWith(wanted int) bool {
 	_, live := m.shared.Log().LiveBytes(0)
+	for _, n := range m.replicas {
+		if n.driver != nil {
+			live += n.driver.UnsavedBytes()
+		}
+	}
 	return 3*(live+int64(wanted)) > int64(m.sizes.logBytes)
 }
 

@@ -156,6 +156,9 @@ func (n *node) hasNothingToCompact() bool {
 // isWritingSnapshot reports whether the node writes a snapshot that needs a slot. That of a restore comes from the log
 // and not from a view, and needs none.
 func (n *node) isWritingSnapshot() bool {
+	if n.task != nil && n.task.Restore != (proto.EntryID{}) { // that has cancelled the job, which only closes its view
+		return false
+	}
 	if !n.machine.hasView || !slices.ContainsFunc(n.jobs, func(j *replica.Job) bool { return j.Kind == replica.JobWriteView }) {
 		return false
 	}

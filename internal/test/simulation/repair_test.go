@@ -143,8 +143,14 @@ func (n *node) toggle() {
 	}
 }
 
+// hasFlip tells the file by its header, because an erasure may have blanked other bytes before the bit.
 func (n *node) hasFlip() bool {
-	return n.damage != nil && bytes.HasPrefix(n.disk.Files()[n.damage.name], n.damage.prefix)
+	if n.damage == nil {
+		return false
+	}
+	const headerBytes = 32
+	file, was := n.disk.Files()[n.damage.name], n.damage.prefix
+	return len(file) >= len(was) && file[len(was)-1] == was[len(was)-1] && bytes.HasPrefix(file, was[:min(len(was), headerBytes)])
 }
 
 // isDamaged reports whether the node may find a reason to give its disk up.
