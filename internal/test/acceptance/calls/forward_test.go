@@ -318,16 +318,16 @@ func TestSessionRetriesACallThatIsSilentlyLost(t *testing.T) {
 	}
 }
 
-// Each answer takes longer than the first attempt may, because the leader always has other commands to apply first.
+// The leader always has other commands to apply first. The others are as slow, so it does not hand over.
 func TestSessionOutlastsALeaderThatIsAlwaysSlow(t *testing.T) {
 	t.Parallel()
 	for _, hasDeadline := range []bool{true, false} {
 		t.Run(fmt.Sprint("deadline ", hasDeadline), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var isSlow atomic.Bool
-				c := fixture.StartCluster(t, 3, fixture.Options{Configure: fixture.Forwarding, Machine: func(id raft.NodeID) raft.StateMachine {
+				c := fixture.StartCluster(t, 3, fixture.Options{Configure: fixture.Forwarding, Machine: func(raft.NodeID) raft.StateMachine {
 					return &fixture.Recorder{Before: func(string) error {
-						if id == "a" && isSlow.Load() {
+						if isSlow.Load() {
 							time.Sleep(12 * electionTimeout)
 						}
 						return nil
@@ -350,15 +350,19 @@ func TestSessionOutlastsALeaderThatIsAlwaysSlow(t *testing.T) {
 						leader.ProposeAsync([]byte("load"), load)
 					}
 				}
-				last := c.Status("a").LastIndex
+				before := c.Status("a")
 				load(raft.Result{}, nil)
 				load(raft.Result{}, nil)
 
 				result, err := session.Propose(ctx, []byte("once"))
 				require.NoError(t, err)
-				require.Equal(t, last+3, result.Index, "the first attempt was executed")
+				require.Equal(t, before.Term, c.Status("b").Term, "the slow leader has answered")
+				require.Equal(t, before.LastIndex+3, result.Index, "the first attempt was executed")
 				require.Equal(t, "3", string(result.Response))
-				require.NotContains(t, c.Applied("b")[3:], "once")
+				isSlow.Store(false)
+				_, err = leader.Propose(ctx, []byte("last"))
+				require.NoError(t, err)
+				require.NotContains(t, c.Applied("a")[3:], "once")
 			})
 		})
 	}
