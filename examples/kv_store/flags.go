@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/examples/access"
@@ -40,6 +41,7 @@ type options struct {
 
 	data, raftHost, httpHost      string // the hosts are those to listen on
 	segmentBytes, snapshotEntries int
+	electionTimeout               time.Duration
 	hosts                         []string
 	access                        access.Rules
 }
@@ -62,6 +64,7 @@ func parseFlags(args []string) (o options, err error) {
 	})
 	flags.IntVar(&o.segmentBytes, "segment-bytes", 32<<20, "maximum `size` of a log segment file")
 	flags.IntVar(&o.snapshotEntries, "snapshot-entries", 100_000, "take a snapshot and compact the log after this many `commands`, and keep a tenth of them")
+	flags.DurationVar(&o.electionTimeout, "election-timeout", 500*time.Millisecond, "replace a leader that is silent for this `time`; use 2s between data centres")
 	flags.BoolVar(&o.repair, "repair", true, "set damaged files aside, and get the data from the other members; with -repair=false the node stops")
 	flags.BoolVar(&o.leaseReads, "lease-reads", false, "answer ?consistency=lease from the leader's lease, which relies on clocks;\n"+
 		"a killed leader is then replaced only after an election timeout")

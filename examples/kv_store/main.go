@@ -120,7 +120,7 @@ func newServer(o options, m member, config raft.Config, peers, clients net.Liste
 	if config.Witness {
 		machine = nil
 	}
-	transport := raft.NewTCPTransport(o.peers, 500*time.Millisecond, o.access.TCPOptions(raft.WithListener(peers))...)
+	transport := raft.NewTCPTransport(o.peers, config.ElectionTimeout, o.access.TCPOptions(raft.WithListener(peers))...)
 	if s.node, err = raft.NewNode(config, machine, transport); err != nil {
 		return nil, err
 	}
@@ -178,7 +178,7 @@ func (o options) config(m member) raft.Config {
 	if o.join {
 		config.Metadata = []byte(m.http) // the other members learn it from the log
 	}
-	config.Admit = admit
+	config.Admit, config.ElectionTimeout = admit, o.electionTimeout
 	config.DataDir = o.dataDir(m.id)
 	config.Witness, config.Repair, config.LeaseReads = o.witness, o.repair, o.leaseReads
 	config.SegmentBytes, config.SnapshotEntries, config.TrailingEntries = o.segmentBytes, o.snapshotEntries, (o.snapshotEntries+9)/10

@@ -28,10 +28,17 @@ const linkDelay = 100 * time.Millisecond // each way
 
 // Processes that are far apart, and share a key, elect a leader and write. One that has missed a compaction catches up by a
 // snapshot. The links are thin and drop what exceeds their queues, so the kernel's TCP does all that it does on such a network.
-func TestDistantProcessesElectWriteAndCatchUp(t *testing.T) {
+func TestDistantProcessesElectWriteAndCatchUp(t *testing.T) { runDistant(t, *linkQueue, true) }
+
+// The queue holds four packets. TCP needs more than the default election timeout to make up for what a burst then loses.
+func TestDistantLeaderOutlastsLossesWithALongerTimeout(t *testing.T) {
+	runDistant(t, 45*time.Millisecond, false, "-election-timeout", "2s")
+}
+
+func runDistant(t *testing.T, queue time.Duration, mayElectAgain bool, flags ...string) {
 	testenv.FullOnly(t, "it runs in real time, in network namespaces", "link-rate")
 	if process.Task() == "" {
-		process.Rerun(t, syscall.CLONE_NEWNET, build(t), fmt.Sprint("-link-rate=", *linkRate), fmt.Sprint("-link-queue=", *linkQueue))
+		process.Rerun(t, syscall.CLONE_NEWNET, build(t), fmt.Sprint("-link-rate=", *linkRate), fmt.Sprint("-link-queue=", queue))
 		return
 	}
 	c := newMachines(t, process.Task())
@@ -39,12 +46,13 @@ func TestDistantProcessesElectWriteAndCatchUp(t *testing.T) {
 	c.token = rand.Text() + rand.Text()
 	secret := filepath.Join(t.TempDir(), "secret")
 	require.NoError(t, os.WriteFile(secret, []byte(c.token), 0o600))
-	c.flags, c.curl = []string{"-key-file", secret, "-token-file", secret, "-snapshot-entries", "10"}, newClient(t, 2*waitTimeout, c.token)
+	c.flags, c.curl = append(flags, "-key-file", secret, "-token-file", secret, "-snapshot-entries", "10"), newClient(t, 2*waitTimeout, c.token)
 	c.start(c.members...)
 	c.awaitHealth()
 	_, followers := c.awaitLeader()
 	writer, late := followers[0], followers[1]
 
+	term := c.status(writer).Term
 	late.Stop()
 	const values = 12
 	value, began := strings.Repeat("v", *linkRate), time.Now() // a second of the link
@@ -61,6 +69,9 @@ func TestDistantProcessesElectWriteAndCatchUp(t *testing.T) {
 	c.awaitHealth()
 	require.Equal(t, value, c.must(late, "GET", "/kv/0", "").body)
 	require.Equal(t, leader, c.status(late).Leader)
+	if !mayElectAgain {
+		require.Equal(t, term, c.status(late).Term)
+	}
 	c.stop()
 }
 

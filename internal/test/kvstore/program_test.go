@@ -88,6 +88,7 @@ func testFlags(t *testing.T, program string) {
 		"-peers|!" + c.peers:         `"!a"`,
 		"-listen|:7000":              "without a port",
 		"-hosts|kv:8001":             "without a scheme or a port",
+		"-election-timeout|-1s":      "ElectionTimeout",
 		"-segment-bytes|1":           "SegmentBytes is 1: want 65536",
 		"-snapshot-entries|-1":       "SnapshotEntries is -1: want 1",
 		"-id|a|-data|":               "want a directory",
