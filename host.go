@@ -37,6 +37,7 @@ func NewHost(config HostConfig, transport Transport) (*Host, error) {
 	}
 	h := &Host{config: config, given: given, transport: adapted}
 	h.engine = engine.NewHost(config.engineSettings(), config.hostSettings(), adapted, h.openReplica)
+	h.engine.Serve = config.Serve
 	return h, nil
 }
 
@@ -56,6 +57,16 @@ func (h *Host) Start(ctx context.Context) error { return h.engine.Start(ctx) }
 // The error matches [ErrTransferFailed] if a group finds no successor for 5 s by default (10 election timeouts), as a
 // group with one voter never does.
 func (h *Host) Drain(ctx context.Context, on bool) error { return h.engine.Drain(ctx, on) }
+
+// Call passes a request to the HostConfig.Serve of a host, at most once, and returns its response. That host may be this
+// one, any in Peers, or a member of one of this host's groups. It must have the same Cluster name. A request and a
+// response have at most 33 MiB each. If ctx has no deadline, Call waits for 5 s by default (10 election timeouts).
+//
+// The error matches [ErrNotAccepted] if Serve has not got the request, and [ErrOutcomeUnknown] if it may have. An error
+// or a panic of Serve is a [*RemoteError] with its text, and matches neither.
+func (h *Host) Call(ctx context.Context, to NodeID, request []byte) ([]byte, error) {
+	return h.engine.Call(ctx, to, request)
+}
 
 // Stop is [Node.Stop] for all replicas, and then closes the transport and the directory.
 func (h *Host) Stop(ctx context.Context) error { return h.engine.Stop(ctx) }

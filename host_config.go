@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -34,6 +35,11 @@ type HostConfig struct {
 	// the state is proven empty or replaceable. If the replica has started by then, only Admit is taken from the second
 	// config.
 	Open func(group GroupID, isNew bool, config *Config) (StateMachine, error)
+
+	// Serve answers [Host.Call], on several goroutines at once. It must return once ctx has ended, because [Host.Stop]
+	// waits for it. The requests that it has not answered may take a quarter of MemoryBytes, and beyond that calls fail
+	// with [ErrOverloaded]. It must not change request, nor a response that it has returned.
+	Serve func(ctx context.Context, from NodeID, request []byte) ([]byte, error)
 
 	// MemoryBytes bounds the entries that all groups keep in memory: a quarter for proposals, a quarter for unsaved
 	// entries, and half for the newest entries. One replica may use up to half of each part, and may exceed its share

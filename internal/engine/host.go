@@ -24,6 +24,7 @@ type Host struct {
 	settings  Settings
 	sharing   host.Settings
 	open      OpenFunc
+	Serve     ServeFunc // may be nil
 	transport *transport.Transport
 	log       *zap.Logger // never blocks
 	logQueue  *logging.Queue
@@ -41,7 +42,8 @@ type Host struct {
 	logLimit logging.GroupLimit
 	viewing  sync.Mutex // held while Overview asks the replicas
 
-	expectsRestores atomic.Bool // and has not warned of a replica that takes none
+	callBytes       atomic.Int64 // of the requests that Serve has
+	expectsRestores atomic.Bool  // and has not warned of a replica that takes none
 
 	mu       sync.RWMutex // guards what follows
 	ran      bool

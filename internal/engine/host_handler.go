@@ -46,6 +46,9 @@ func (h *HostHandler) HandleTimeoutNow(ctx context.Context, request *proto.Timeo
 }
 
 func (h *HostHandler) HandleForward(ctx context.Context, request *proto.ForwardRequest) (*proto.ForwardResponse, error) {
+	if request.Kind == proto.ForwardHostCall {
+		return h.host.serveCall(ctx, request)
+	}
 	if proto.IsForHost(request) {
 		return transport.Await[*proto.ForwardResponse](ctx, h.Receive, request)
 	}

@@ -591,6 +591,7 @@ const (
 	ForwardCommands       ForwardKind = 20 // several commands, with or without sessions
 	ForwardOutcomes       ForwardKind = 21 // from the leader: outcomes of those that do not fit into its response
 	ForwardServed         ForwardKind = 22 // which numbered calls of the sender are being served
+	ForwardHostCall       ForwardKind = 23 // of the application, from host to host
 )
 
 // ForwardRequest is a call that a node forwards to its leader. A request is never sent twice. Calls that

@@ -137,7 +137,7 @@ func (t *TCP) CallForward(ctx context.Context, peer proto.NodeID, request *proto
 func forwardCall(peer proto.NodeID, request *proto.ForwardRequest) rpc.Call {
 	size := len(request.Payload)
 	call := rpc.Call{Peer: string(peer), Kind: kindForward, Bulk: size > largeForward, Size: size, Request: request}
-	call.Quiet = request.Kind == proto.ForwardStatus || proto.IsForHost(request) || request.Kind == proto.ForwardProbe // these also go to nodes that were removed long ago
+	call.Quiet = request.Kind == proto.ForwardStatus || request.Kind == proto.ForwardHostCall || proto.IsForHost(request) || request.Kind == proto.ForwardProbe // these also go to nodes that were removed long ago
 	return call
 }
 
