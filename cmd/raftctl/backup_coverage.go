@@ -12,34 +12,34 @@ import (
 // completeTimeout is how long a set waits for hosts that cannot tell yet whether they have all their replicas, as after a start.
 const completeTimeout = 10 * time.Second
 
-// askAllGroups is askFleet for a set of backups. isComplete is false if a host that answers may lack replicas.
-func (t *tool) askAllGroups(ctx context.Context) (f fleet, isComplete bool, err error) {
-	f, err = t.askFleet(ctx)
-	for end := time.Now().Add(completeTimeout); err == nil && t.only == nil && len(f.incomplete()) > 0 && time.Now().Before(end) && pause(ctx, roundPause); {
-		f, err = t.askFleet(ctx)
+// askAllGroups is surveyHosts for a set of backups. isComplete is false if a host that answers may lack replicas.
+func (t *tool) askAllGroups(ctx context.Context) (s survey, isComplete bool, err error) {
+	s, err = t.surveyHosts(ctx)
+	for end := time.Now().Add(completeTimeout); err == nil && t.only == nil && len(s.incomplete()) > 0 && time.Now().Before(end) && pause(ctx, roundPause); {
+		s, err = t.surveyHosts(ctx)
 	}
 	if err == nil {
-		err = f.checkDistinct()
+		err = s.checkDistinct()
 	}
 	if err != nil {
-		return f, false, err
+		return s, false, err
 	}
-	absent, incomplete := f.absent(), f.incomplete()
-	unasked := f.unasked()
+	absent, incomplete := s.absent(), s.incomplete()
+	unasked := s.unasked()
 	// A list that lacks some hosts may also lack one that none of these knows.
 	hidden := len(absent) + min(1, len(unasked))
-	isUnexplained := func(id raft.NodeID) bool { return len(absent) == 0 && !f.missesReplica(id) } // so the group is on unknown hosts
+	isUnexplained := func(id raft.NodeID) bool { return len(absent) == 0 && !s.missesReplica(id) } // so the group is on unknown hosts
 	switch {
 	case t.only != nil:
 		incomplete = nil
 	case t.force:
-	case f.mayHideGroup(len(absent)):
-		return f, false, failf(exitUnhealthy, "the hosts %v do not answer or are not in -addr, and may have groups that no other host has: accept that with -force", absent)
-	case f.mayHideGroup(len(absent)+len(incomplete)) || slices.ContainsFunc(incomplete, isUnexplained):
-		return f, false, failf(exitUnhealthy, `the hosts %v may lack replicas (see "raftctl status"), and so the set may lack groups: `+
+	case s.mayHideGroup(len(absent)):
+		return s, false, failf(exitUnhealthy, "the hosts %v do not answer or are not in -addr, and may have groups that no other host has: accept that with -force", absent)
+	case s.mayHideGroup(len(absent)+len(incomplete)) || slices.ContainsFunc(incomplete, isUnexplained):
+		return s, false, failf(exitUnhealthy, `the hosts %v may lack replicas (see "raftctl status"), and so the set may lack groups: `+
 			"give -addr all hosts, or accept that with -force", incomplete)
-	case f.mayHideGroup(hidden):
-		return f, false, failf(exitUnhealthy, "the hosts %v seem to run but cannot be asked, so the set may lack groups: give -addr all hosts, or accept that with -force", unasked)
+	case s.mayHideGroup(hidden):
+		return s, false, failf(exitUnhealthy, "the hosts %v seem to run but cannot be asked, so the set may lack groups: give -addr all hosts, or accept that with -force", unasked)
 	}
 	if len(absent) > 0 {
 		t.warnf("the hosts %v do not answer or are not in -addr. The set lacks any group that only they have.", absent)
@@ -47,14 +47,14 @@ func (t *tool) askAllGroups(ctx context.Context) (f fleet, isComplete bool, err 
 	if len(incomplete) > 0 {
 		t.warnf("the hosts %v may lack replicas. The set lacks any group that no other host has.", incomplete)
 	}
-	return f, len(incomplete) == 0 && (t.only != nil || !f.mayHideGroup(hidden)), nil
+	return s, len(incomplete) == 0 && (t.only != nil || !s.mayHideGroup(hidden)), nil
 }
 
 // incomplete returns the hosts that answer, and may lack replicas on which groups count.
-func (f fleet) incomplete() (ids []raft.NodeID) {
+func (s survey) incomplete() (ids []raft.NodeID) {
 	fails := func(c raft.Check) bool { return c.Name == finding.HostCheck && c.Failure != "" }
-	for _, o := range f.overviews {
-		if !o.KnowsReplicas && slices.ContainsFunc(o.Readiness, fails) || f.missesReplica(o.Status.ID) {
+	for _, o := range s.overviews {
+		if !o.KnowsReplicas && slices.ContainsFunc(o.Readiness, fails) || s.missesReplica(o.Status.ID) {
 			ids = append(ids, o.Status.ID)
 		}
 	}
@@ -62,8 +62,8 @@ func (f fleet) incomplete() (ids []raft.NodeID) {
 }
 
 // missesReplica reports whether a leader has a host as a voter that has no replica of its group.
-func (f fleet) missesReplica(id raft.NodeID) bool {
-	for _, replicas := range f.replicas {
+func (s survey) missesReplica(id raft.NodeID) bool {
+	for _, replicas := range s.replicas {
 		if slices.ContainsFunc(replicas, func(r replica) bool { return r.Leader == r.host && slices.Contains(r.Voters, id) }) &&
 			!slices.ContainsFunc(replicas, func(r replica) bool { return r.host == id }) {
 			return true
@@ -73,8 +73,8 @@ func (f fleet) missesReplica(id raft.NodeID) bool {
 }
 
 // mayHideGroup reports whether so many hosts could have all replicas of a group, if that has as few voters as some known one.
-func (f fleet) mayHideGroup(hosts int) bool {
-	for _, replicas := range f.replicas {
+func (s survey) mayHideGroup(hosts int) bool {
+	for _, replicas := range s.replicas {
 		if slices.ContainsFunc(replicas, func(r replica) bool { return r.isMember() && len(r.Voters) > 0 && len(r.Voters) <= hosts }) {
 			return true
 		}

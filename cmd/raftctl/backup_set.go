@@ -18,20 +18,20 @@ func (t *tool) backupSet(ctx context.Context) error {
 	for t.awaitSlow(ctx) {
 	}
 	defer t.warnOfSkipped()
-	f, isComplete, err := t.askAllGroups(ctx)
+	s, isComplete, err := t.askAllGroups(ctx)
 	if err != nil {
 		return err
 	}
-	if err := t.only.checkWithin(f.groups(), "on these hosts"); err != nil {
+	if err := t.only.checkWithin(s.groups(), "on these hosts"); err != nil {
 		return err
 	}
-	if err := t.except.checkWithin(f.groups(), "on these hosts"); err != nil { // it may have been deleted since, and no backup is lost
+	if err := t.except.checkWithin(s.groups(), "on these hosts"); err != nil { // it may have been deleted since, and no backup is lost
 		t.warnf("-except leaves nothing out: %v.", err)
 	}
 	var mu sync.Mutex // guards doubts
 	var doubts findings
-	groups := slices.DeleteFunc(f.groups(), func(group raft.GroupID) bool { return !t.selects(group) })
-	if len(groups) == 0 && len(f.groups()) > 0 {
+	groups := slices.DeleteFunc(s.groups(), func(group raft.GroupID) bool { return !t.selects(group) })
+	if len(groups) == 0 && len(s.groups()) > 0 {
 		return errNoGroupLeft
 	}
 	if err := t.confirmSmallerSet(groups); err != nil {
@@ -42,7 +42,7 @@ func (t *tool) backupSet(ctx context.Context) error {
 	w := recovery.SetWriter{Groups: groups, Insists: t.force, Progress: t.progress("groups backed up")}
 	w.IsLeftOut = func(group raft.GroupID) bool { return !t.selects(group) } // confirmSmallerSet has asked
 	w.Take = func(ctx context.Context, group raft.GroupID, file *recovery.Draft) error {
-		doubt, err := t.backupGroup(ctx, f, group, file)
+		doubt, err := t.backupGroup(ctx, s, group, file)
 		if doubt != "" {
 			mu.Lock()
 			defer mu.Unlock()
@@ -92,8 +92,8 @@ func without(groups, sorted []raft.GroupID) []raft.GroupID {
 }
 
 // backupGroup also says what may be wrong with the backup.
-func (t *tool) backupGroup(ctx context.Context, f fleet, group raft.GroupID, file *recovery.Draft) (doubt string, err error) {
-	one, err := t.forGroup(ctx, f, group)
+func (t *tool) backupGroup(ctx context.Context, s survey, group raft.GroupID, file *recovery.Draft) (doubt string, err error) {
+	one, err := t.forGroup(ctx, s, group)
 	r := receiver{tool: one, destination: file}
 	if err == nil {
 		err = r.fromBestNode(ctx)

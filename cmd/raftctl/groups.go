@@ -94,26 +94,26 @@ func (t *tool) lookAtGroups(ctx context.Context) (look groupsLook, err error) {
 	if err := t.findNodes(ctx); err != nil {
 		return look, err
 	}
-	f, err := t.askFleet(ctx)
+	s, err := t.surveyHosts(ctx)
 	if err != nil {
 		return look, err
 	}
 	if len(t.usable()) < len(t.all) {
 		look.problems = append(look.problems, "not all addresses answer")
 	}
-	for _, o := range f.overviews {
-		if f.isSpare(o) {
+	for _, o := range s.overviews {
+		if s.isSpare(o) {
 			look.spares = append(look.spares, o.Status.ID)
 		} else if t.isUnready(o) {
 			look.problems = append(look.problems, fmt.Sprintf(`%s is not ready (see "%s")`, o.Status.ID, suggest("status", []string{string(o.Status.ID)})))
 		}
 	}
-	if err := t.only.checkWithin(slices.Collect(maps.Keys(f.replicas)), "on these hosts"); err != nil {
+	if err := t.only.checkWithin(slices.Collect(maps.Keys(s.replicas)), "on these hosts"); err != nil {
 		look.problems = append(look.problems, err.Error())
 	}
-	look.absent = f.absent()
-	look.transfers = health.Distinct(health.TransfersOfHosts(f.overviews...))
-	look.reports = t.groupReports(f, look.transfers)
+	look.absent = s.absent()
+	look.transfers = health.Distinct(health.TransfersOfHosts(s.overviews...))
+	look.reports = t.groupReports(s, look.transfers)
 	if len(look.reports) > 0 && health.IsTroubled(look.reports[0].GroupStatus) {
 		look.problems = append(look.problems, "not all groups are healthy")
 	}
@@ -142,9 +142,9 @@ func (t *tool) isUnready(o raft.HostOverview) bool {
 }
 
 // groupReports returns a report for each selected group, the most urgent first.
-func (t *tool) groupReports(f fleet, transfers []health.Transfer) []groupReport {
+func (t *tool) groupReports(s survey, transfers []health.Transfer) []groupReport {
 	worst := map[raft.GroupID]groupReport{}
-	for _, o := range f.overviews {
+	for _, o := range s.overviews {
 		for place, g := range o.Groups {
 			r := groupReport{GroupStatus: g, Host: o.Status.ID}
 			if health.IsTroubled(g) {
@@ -163,7 +163,7 @@ func (t *tool) groupReports(f fleet, transfers []health.Transfer) []groupReport 
 	}
 	reports := slices.Collect(maps.Values(worst))
 	for i := range reports {
-		reports[i].sumUp(f.replicas[reports[i].Group])
+		reports[i].sumUp(s.replicas[reports[i].Group])
 	}
 	order := groupOrders[strings.ToLower(t.order)]
 	slices.SortFunc(reports, func(a, b groupReport) int {

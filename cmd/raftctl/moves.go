@@ -24,8 +24,8 @@ type mover struct {
 	*tool
 	goal placement.Goal
 
-	fleet fleet            // at the start
-	plan  placement.Result // likewise
+	survey survey           // at the start
+	plan   placement.Result // likewise
 }
 
 func (t *tool) retire(ctx context.Context) error {
@@ -44,12 +44,12 @@ func (t *tool) rebalance(ctx context.Context) error {
 }
 
 func (m *mover) run(ctx context.Context) (err error) {
-	if m.fleet, err = m.findHosts(ctx); err != nil {
+	if m.survey, err = m.findHosts(ctx); err != nil {
 		return err
 	}
 	m.warnOfSkipped()
-	m.plan = placement.Plan(m.fleet.overviews, m.goal)
-	if absent := slices.DeleteFunc(m.fleet.absent(), m.retires); len(absent) > 0 {
+	m.plan = placement.Plan(m.survey.overviews, m.goal)
+	if absent := slices.DeleteFunc(m.survey.absent(), m.retires); len(absent) > 0 {
 		m.warnf("the hosts %v do not answer or are not in -addr. They count as down.", absent)
 	}
 	if err := cmp.Or(m.checkHosts(), m.checkRetiring()); err != nil {
@@ -59,7 +59,7 @@ func (m *mover) run(ctx context.Context) (err error) {
 		return m.print(m.plan, m.describePlan()...)
 	}
 	if len(m.plan.Moves) > 0 || slices.ContainsFunc(m.plan.Leftovers, m.goal.Deletes) || m.hasPassingObstacle() {
-		if err := m.confirm(append([]row{m.fleet.describe()}, m.describePlan()...), "move the replicas"); err != nil {
+		if err := m.confirm(append([]row{m.survey.describe()}, m.describePlan()...), "move the replicas"); err != nil {
 			return err
 		}
 	}
@@ -77,10 +77,10 @@ func (m *mover) run(ctx context.Context) (err error) {
 
 // checkHosts refuses a part of the hosts from which the goal would only seem to be reached.
 func (m *mover) checkHosts() error {
-	if len(m.fleet.groups()) == 0 {
+	if len(m.survey.groups()) == 0 {
 		return errors.New("the hosts that answer have no group, and nothing is changed: give -addr all hosts")
 	}
-	if unasked := m.fleet.unasked(); m.goal.Balance && len(unasked) > 0 {
+	if unasked := m.survey.unasked(); m.goal.Balance && len(unasked) > 0 {
 		return fmt.Errorf("the hosts %v seem to run but cannot be asked, and nothing is changed: give -addr all hosts", unasked)
 	}
 	return nil
@@ -88,8 +88,8 @@ func (m *mover) checkHosts() error {
 
 // leftOut returns the hosts that could take no replica, sorted.
 func (m *mover) leftOut() []raft.NodeID {
-	ids := m.fleet.absent()
-	for _, o := range m.fleet.overviews {
+	ids := m.survey.absent()
+	for _, o := range m.survey.overviews {
 		if o.Status.Draining {
 			ids = append(ids, o.Status.ID)
 		}
@@ -103,7 +103,7 @@ func (m *mover) leftOut() []raft.NodeID {
 func (m *mover) checkRetiring() error {
 	const recoveredTerm = 1 << 32 // no election reaches it
 	isRecovered := func(r replica) bool { return r.isMember() && r.Term >= recoveredTerm && len(r.Voters) < m.goal.Voters }
-	if m.force || slices.ContainsFunc(slices.Concat(slices.Collect(maps.Values(m.fleet.replicas))...), isRecovered) {
+	if m.force || slices.ContainsFunc(slices.Concat(slices.Collect(maps.Values(m.survey.replicas))...), isRecovered) {
 		return nil
 	}
 	for _, id := range m.goal.Retire {
@@ -124,7 +124,7 @@ func (m *mover) hasPassingObstacle() bool {
 // drainRetiring keeps the hosts that retire from getting new replicas, and moves their leaders first. Each is then handed over once.
 func (m *mover) drainRetiring(ctx context.Context) error {
 	for _, id := range m.goal.Retire {
-		host, answers := m.fleet.nodes[id]
+		host, answers := m.survey.nodes[id]
 		if !answers || len(m.plan.Moves) == 0 {
 			continue
 		}
@@ -145,14 +145,14 @@ func (m *mover) execute(ctx context.Context) (placement.Outcome, error) {
 		OnMove: m.progress("moves made"), OnDelete: m.progress("removed replicas deleted"),
 	}
 	return executor.Run(ctx, m.goal, func(ctx context.Context) ([]raft.HostOverview, error) {
-		f, err := m.askFleet(ctx)
+		s, err := m.surveyHosts(ctx)
 		if err != nil && ctx.Err() == nil {
-			f, err = m.findHosts(ctx)
+			s, err = m.findHosts(ctx)
 		}
-		for id, n := range f.nodes {
+		for id, n := range s.nodes {
 			executor.Hosts[id] = remoteHost{m.tool, n.base, abort}
 		}
-		return f.overviews, err
+		return s.overviews, err
 	})
 }
 

@@ -27,21 +27,21 @@ func (t *tool) replaceStates(ctx context.Context) error {
 	if err != nil {
 		return notRestored(err)
 	}
-	f, err := t.findHosts(ctx)
+	s, err := t.findHosts(ctx)
 	if err != nil {
 		return err
 	}
 	defer t.warnOfSkipped()
-	if missing := without(groupsOf(backups), f.groups()); len(missing) > 0 {
+	if missing := without(groupsOf(backups), s.groups()); len(missing) > 0 {
 		return notRestored(fmt.Errorf(`no host has %s: leave that out with -except, and see "raftctl help restore"`, describeGroups(missing)))
 	}
-	if foreign := f.foreignGroups(backups); len(foreign) > 0 && !t.force {
+	if foreign := s.foreignGroups(backups); len(foreign) > 0 && !t.force {
 		return notRestored(fmt.Errorf("the backups of %s are from other clusters, or from before a restore or a recovery: accept that with -force", describeGroups(foreign)))
 	}
-	if witnessed := slices.DeleteFunc(groupsOf(backups), func(group raft.GroupID) bool { return !f.hasWitness(group) }); len(witnessed) > 0 {
+	if witnessed := slices.DeleteFunc(groupsOf(backups), func(group raft.GroupID) bool { return !s.hasWitness(group) }); len(witnessed) > 0 {
 		return notRestored(fmt.Errorf("there is a witness in %s: leave that out with -except, or %s", describeGroups(witnessed), restoreWithoutWitness))
 	}
-	plan := []row{{"The backups are intact: " + describeSet(backups) + "."}, f.describe(),
+	plan := []row{{"The backups are intact: " + describeSet(backups) + "."}, s.describe(),
 		{"The states of these groups are replaced on all members, and their sessions end. Acknowledged commands that are not in the backups are lost."}}
 	if err := t.confirm(plan, "replace the states"); err != nil {
 		return err
@@ -49,9 +49,9 @@ func (t *tool) replaceStates(ctx context.Context) error {
 	ctx, stop := t.untilSignal(ctx)
 	defer stop()
 	err = recovery.Each(ctx, len(backups), int(t.parallel), t.progress("groups restored"), func(ctx context.Context, i int) error {
-		err := t.replaceStateOf(ctx, f, backups[i])
+		err := t.replaceStateOf(ctx, s, backups[i])
 		for end := time.Now().Add(t.timeout); mayPass(err) && time.Now().Before(end) && pause(ctx, roundPause); {
-			err = t.replaceStateOf(ctx, f, backups[i])
+			err = t.replaceStateOf(ctx, s, backups[i])
 		}
 		if err != nil {
 			return fmt.Errorf("group %d: %w", backups[i].Group, err)
@@ -70,27 +70,27 @@ func mayPass(err error) bool {
 }
 
 // hasWitness reports whether the leader of a group has a witness among its members. A removed replica may not know better.
-func (f fleet) hasWitness(group raft.GroupID) bool {
-	return slices.ContainsFunc(f.replicas[group], func(r replica) bool { return r.Leader == r.host && r.Witness != "" })
+func (s survey) hasWitness(group raft.GroupID) bool {
+	return slices.ContainsFunc(s.replicas[group], func(r replica) bool { return r.Leader == r.host && r.Witness != "" })
 }
 
 // foreignGroups returns those whose backups have another fingerprint than their members.
-func (f fleet) foreignGroups(backups []recovery.GroupBackup) (groups []raft.GroupID) {
+func (s survey) foreignGroups(backups []recovery.GroupBackup) (groups []raft.GroupID) {
 	for _, b := range backups {
-		if slices.ContainsFunc(f.replicas[b.Group], func(r replica) bool { return r.isMember() && differ(r.Fingerprint, b.Info.Fingerprint) }) {
+		if slices.ContainsFunc(s.replicas[b.Group], func(r replica) bool { return r.isMember() && differ(r.Fingerprint, b.Info.Fingerprint) }) {
 			groups = append(groups, b.Group)
 		}
 	}
 	return groups
 }
 
-func (t *tool) replaceStateOf(ctx context.Context, f fleet, b recovery.GroupBackup) error {
+func (t *tool) replaceStateOf(ctx context.Context, s survey, b recovery.GroupBackup) error {
 	file, err := recovery.OpenGroupBackup(b)
 	if err != nil {
 		return err
 	}
 	defer file.Close()
-	one, err := t.forGroup(ctx, f, b.Group)
+	one, err := t.forGroup(ctx, s, b.Group)
 	if err == nil {
 		one.nodes, err = one.changeTargets(ctx)
 	}
