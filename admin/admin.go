@@ -17,7 +17,7 @@ import (
 	"github.com/raft/raft/internal/ops/hooks"
 )
 
-// Options are the settings of a [Handler] or a [HostHandler]. The zero value is read-only.
+// Options are the settings of a [Handler], a [HostHandler] or a [FleetHandler]. The zero value is read-only.
 type Options struct {
 	// Token is the secret that every request needs, also on loopback, as a bearer token or as the password of any user. Only
 	// /healthz and /readyz stay open. White space around it does not count. Serve the handler with TLS, or the token travels in clear.
@@ -31,16 +31,18 @@ type Options struct {
 	Authenticated bool
 
 	// AllowChanges lets clients begin a cluster, change the members, transfer leadership, drain a host, stop and start its
-	// replicas, take snapshots, run Actions and download the whole state. Requests that a browser makes for another site are refused.
+	// replicas, take snapshots, run Actions and download the whole state. In a fleet they may also create tables, retire hosts
+	// and pause the planner. Requests that a browser makes for another site are refused.
 	AllowChanges bool
 
 	// AllowRestore lets clients replace the whole state of the cluster by a backup, see [raft.Node.Restore].
 	// It is independent of AllowChanges. Requests that a browser makes for another site are refused. The state machine
 	// must implement [raft.BackupChecker]. Otherwise the node or the host logs a warning, and refuses each restore.
+	// In a fleet it also lets clients create tables from a set of backups.
 	AllowRestore bool
 
 	// AllowDelete lets clients delete any replica of a host, with its log and its snapshots. Without it a client can delete
-	// only a replica that its group has removed. Both need AllowChanges.
+	// only a replica that its group has removed. In a fleet it also lets them drop tables. All of that needs AllowChanges.
 	AllowDelete bool
 
 	// Delete is called in place of [raft.Host.Delete], for a replica that has stopped. Set it if the state machines store data
@@ -114,7 +116,7 @@ func (h *handler) routes(group string, events http.Handler) *http.ServeMux {
 	mux.Handle("GET /cluster", view(func(ctx context.Context) any { return node.ClusterStatus(ctx) }))
 	mux.Handle("GET /summary", view(func(ctx context.Context) any { return h.summarize(ctx) }))
 	mux.Handle("GET /metrics.json", view(func(context.Context) any { return node.Metrics() }))
-	mux.Handle("GET /options", h.options.view(group))
+	mux.Handle("GET /options", h.options.view(group, false))
 	mux.Handle("POST /found", change(h.found))
 	mux.Handle("POST /members", change(h.ensureMember))
 	mux.Handle("DELETE /members/{id}", change(h.removeMember))
@@ -139,10 +141,13 @@ func (o Options) usable() Options {
 }
 
 // view serves what a page must know of the options.
-func (o Options) view(group string) view {
+func (o Options) view(group string, isFleet bool) view {
 	shown := object{"allow_changes": o.AllowChanges, "actions": o.Actions}
 	if o.AllowDelete {
 		shown["allow_delete"] = true
+	}
+	if isFleet {
+		shown["fleet"] = true
 	}
 	if group != "" {
 		shown["group"] = group

@@ -178,3 +178,70 @@ groups:
         annotations:
           summary: "A certificate of {{ or $labels.exported_node $labels.node }} expires within a week. Renew it."
           runbook: SECURITY.md#your-own-certificates
+      # The planner's series are taken by job, so that a new planner does not begin the wait anew.
+      - alert: RaftFleetNoPlanner
+        expr: max by(job) (raft_fleet_planner) == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The catalog of the fleet {{ $labels.job }} has no leader, so no dead host is replaced. raftctl fleet says why."
+          runbook: docs/reference/metrics.md#alerts-of-a-fleet
+      - alert: RaftFleetShardsLost
+        expr: max by(job) (raft_fleet_shards{state="lost"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No host of the fleet {{ $labels.job }} has the data of {{ $value }} shards. raftctl fleet names them."
+          runbook: docs/reference/metrics.md#alerts-of-a-fleet
+      - alert: RaftFleetShardsUnavailable
+        expr: max by(job) (raft_fleet_shards{state="unavailable"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} shards of the fleet {{ $labels.job }} have no leader. raftctl fleet says why."
+          runbook: docs/reference/metrics.md#alerts-of-a-fleet
+      - alert: RaftFleetUnsettled
+        expr: min by(job) (raft_fleet_settled) == 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The fleet {{ $labels.job }} has not settled for an hour. raftctl fleet says why."
+          runbook: docs/reference/metrics.md#alerts-of-a-fleet
+      - alert: RaftFleetPaused
+        expr: max by(job) (raft_fleet_paused) == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The fleet {{ $labels.job }} has been paused for an hour, and replaces no dead host. Run raftctl resume."
+          runbook: docs/reference/metrics.md#alerts-of-a-fleet
+      - alert: RaftFleetBacklogGrows
+        # The smallest backlog of ten minutes rises only if delivery does not catch up in between.
+        expr: >
+          min_over_time(raft_fleet_events[10m]) > min_over_time(raft_fleet_events[10m] offset 10m) + 1000
+          or raft_fleet_events > 0 and increase(raft_fleet_delivered_events_total[10m]) == 0
+          or raft_fleet_fullest_backlog_ratio > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Events pile up on {{ or $labels.exported_node $labels.node }}. Look at the system that Deliver calls."
+          runbook: docs/reference/metrics.md#alerts-of-a-fleet
+      - alert: RaftFleetBacklogFull
+        expr: raft_fleet_fullest_backlog_ratio >= 0.99
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A shard on {{ or $labels.exported_node $labels.node }} has no room for events, and refuses commands that emit."
+          runbook: docs/reference/metrics.md#alerts-of-a-fleet
+      - alert: RaftFleetStoreFull
+        expr: raft_fleet_store_full == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The database of {{ or $labels.exported_node $labels.node }} lacks space. Free space, or enlarge the volume."
+          runbook: docs/reference/metrics.md#alerts-of-a-fleet
+      - alert: RaftFleetStoreDamaged
+        expr: raft_fleet_store_damaged == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The database of {{ or $labels.exported_node $labels.node }} is damaged. Look at its hardware."
+          runbook: docs/reference/metrics.md#alerts-of-a-fleet

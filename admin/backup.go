@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
 	"strings"
@@ -31,9 +32,17 @@ func (h *handler) serveBackup(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Raft-Current", fmt.Sprint(isCurrent))
 	w.Header().Set("Raft-Diverged", fmt.Sprint(health.Findings(s).Bars(finding.Backups)))
 	w.Header().Set("Content-Disposition", fmt.Sprintf("attachment; filename=%q", name))
+	sendBackup(w, r, func(body io.Writer) error {
+		_, err := h.node.Backup(r.Context(), body)
+		return err
+	})
+}
+
+// sendBackup answers with what write writes, so that a client never takes a part for the whole.
+func sendBackup(w http.ResponseWriter, r *http.Request, write func(io.Writer) error) {
 	w.Header().Set("Content-Type", "application/octet-stream")
 	body := &stream{response: w}
-	switch _, err := h.node.Backup(r.Context(), body); {
+	switch err := write(body); {
 	case err == nil:
 	case body.started:
 		// The status is sent, so only a broken response can report the failure. The deadline in the

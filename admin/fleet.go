@@ -54,5 +54,5 @@ type FleetRestore struct {
 
 // FleetHandler is [HostHandler] for a host of a fleet. It adds the tables, the hosts and the moves of the whole fleet.
 func FleetHandler(host *raft.Host, fleet Fleet, options Options) http.Handler {
-	return HostHandler(host, options)
+	return newHostHandler(host, fleet, options)
 }

@@ -36,7 +36,7 @@ func (o Options) guard(next http.Handler) http.Handler {
 	})
 }
 
-var restorePaths = regexp.MustCompile(`^(/groups/\d+)?` + restorePath + `$`)
+var restorePaths = regexp.MustCompile(`^((/groups/\d+)?` + restorePath + `|/fleet/restore/[a-z]+)$`)
 
 func (o Options) check(r *http.Request) error {
 	own, _ := pathsOf(r)
@@ -52,7 +52,7 @@ func (o Options) check(r *http.Request) error {
 			"(nginx: proxy_set_header Host $http_host)", r.Header.Get("Origin"), r.Host)
 	case o.Token != "" && !isProbe && !hasToken(r, o.Token):
 		return errNoToken
-	case isChange && !o.AllowChanges && !restorePaths.MatchString(own): // serveRestore checks its own option
+	case isChange && !o.AllowChanges && !restorePaths.MatchString(own): // those check their own option
 		return errcode.ReadOnly.Errorf("this handler is read-only: the application must set admin.Options.AllowChanges")
 	case isChange && o.Token == "" && !o.Authenticated:
 		return o.checkLocal(r)

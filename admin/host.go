@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"net/http"
+	"slices"
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/ops/hooks"
@@ -10,6 +11,7 @@ import (
 
 type hostHandler struct {
 	host      *raft.Host
+	fleet     Fleet // nil unless the host is part of one
 	options   Options
 	history   *eventHistory
 	histories groupHistories
@@ -21,8 +23,12 @@ type hostHandler struct {
 //
 // Call HostHandler once, before the host starts, so that it misses no event.
 func HostHandler(host *raft.Host, options Options) http.Handler {
+	return newHostHandler(host, nil, options)
+}
+
+func newHostHandler(host *raft.Host, fleet Fleet, options Options) http.Handler {
 	options = options.usable()
-	h := &hostHandler{host: host, options: options, history: newEventHistory()}
+	h := &hostHandler{host: host, fleet: fleet, options: options, history: newEventHistory()}
 	go h.history.record(host.Events(context.Background()))
 	if options.AllowRestore {
 		hooks.ExpectRestores(host)
@@ -30,19 +36,17 @@ func HostHandler(host *raft.Host, options Options) http.Handler {
 
 	mux := http.NewServeMux()
 	mux.Handle("GET /{$}", hostPage)
-	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, _ *http.Request) {
-		writeMetrics(w, renderHostMetrics(h.overview(), host.Metrics()))
-	})
+	mux.HandleFunc("GET /metrics", h.serveMetrics)
 	mux.HandleFunc("GET /healthz", h.serveHealth)
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
-		writeChecks(w, host.Overview(options.readyOptions(r)).Readiness)
+		writeChecks(w, h.overviewWith(options.readyOptions(r)).Readiness)
 	})
 	mux.Handle("GET /events", h.history)
 	mux.Handle("GET /status", view(func(context.Context) any { return host.Status() }))
 	mux.Handle("GET /groups", view(func(context.Context) any { return h.overview() }))
 	mux.HandleFunc("GET /summary", h.serveSummary)
 	mux.Handle("GET /metrics.json", view(func(context.Context) any { return host.Metrics() }))
-	mux.Handle("GET /options", options.view(""))
+	mux.Handle("GET /options", options.view("", fleet != nil))
 	mux.Handle("POST /drain", change(h.drain))
 	mux.Handle("DELETE /drain", change(h.drain))
 	mux.Handle("POST /actions/{name}", change(options.runAction))
@@ -51,15 +55,39 @@ func HostHandler(host *raft.Host, options Options) http.Handler {
 	mux.Handle("DELETE /groups/{group}", onReplica(h.deleteReplica))
 	mux.HandleFunc("/groups/{group}", h.serveGroup)
 	mux.HandleFunc("/groups/{group}/", h.serveGroup)
+	if fleet != nil {
+		fleetHandler{fleet, options}.addRoutes(mux)
+	}
 	guarded := options.guard(route(mux))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Raft-Host", "1") // so that raftctl asks for a group
+		if fleet != nil {
+			w.Header().Set("Raft-Fleet", "1") // so that raftctl leaves all moves to the planner
+		}
 		guarded.ServeHTTP(w, r)
 	})
 }
 
 func (h *hostHandler) overview() raft.HostOverview {
-	return h.host.Overview(raft.ReadyOptions{MaxLag: h.options.MaxReadyLag})
+	return h.overviewWith(raft.ReadyOptions{MaxLag: h.options.MaxReadyLag})
+}
+
+// overviewWith adds the checks of a fleet, so that the probe, the page, the metrics and raftctl agree.
+func (h *hostHandler) overviewWith(ready raft.ReadyOptions) raft.HostOverview {
+	o := h.host.Overview(ready)
+	if h.fleet != nil {
+		o.Readiness = slices.Concat(o.Readiness, h.fleet.Gauges().Checks)
+	}
+	return o
+}
+
+func (h *hostHandler) serveMetrics(w http.ResponseWriter, _ *http.Request) {
+	o := h.overview()
+	text := renderHostMetrics(o, h.host.Metrics())
+	if h.fleet != nil {
+		text = append(text, renderFleetMetrics(o.Status.ID, h.fleet.Gauges())...)
+	}
+	writeMetrics(w, text)
 }
 
 // serveHealth does not fail for a stopped replica, because a restart would disturb all other groups.

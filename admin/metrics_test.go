@@ -79,7 +79,8 @@ func TestManualAndAlertsNameTheMetrics(t *testing.T) {
 		require.NoError(t, err)
 		return names.FindAllString(string(text), -1)
 	}
-	text := string(renderMetrics(raft.Status{}, raft.Metrics{}, raft.ReadyOptions{})) + string(renderHostMetrics(raft.HostOverview{}, raft.Metrics{}))
+	text := string(renderMetrics(raft.Status{}, raft.Metrics{}, raft.ReadyOptions{})) + string(renderHostMetrics(raft.HostOverview{}, raft.Metrics{})) +
+		string(renderFleetMetrics("", FleetGauges{Status: &FleetStatus{}}))
 	manual := namesIn("../docs/reference/metrics.md")
 	for _, named := range [][]string{manual, namesIn("alerts.yml"), namesIn("../docs/operations/troubleshooting.md")} {
 		assert.Subset(t, names.FindAllString(text, -1), named)

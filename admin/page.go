@@ -17,7 +17,7 @@ var pageFiles embed.FS
 // The live pages are the same for every node and every host, and fetch their data themselves.
 var (
 	nodePage = newPage("node.html", "node_timeline.js", "node_members.js", "node_changes.js", "node_backup.js", "node.js")
-	hostPage = newPage("host.html", "host.css", "host_cards.js", "host_groups.js", "host_transfers.js", "host.js")
+	hostPage = newPage("host.html", "host.css", "host_cards.js", "host_groups.js", "host_transfers.js", "host_fleet.js", "host.js")
 )
 
 var commonFiles = []string{"common.css", "format.js", "polling.js", "buttons.js", "events.js", "plots.js"}

@@ -35,3 +35,4 @@ byId("only").onchange = () => takeSample().then(showGroups, () => {}); // the ne
 window.onresize = drawHistory;
 startTheme(drawHistory);
 poll();
+pollFleet();

@@ -41,6 +41,7 @@ const memberButtons = actionButtons;
 
 function headerButtons() {
   fill(byId("replica"), ...options.allow_changes ? replicaButtons() : []);
+  showFleetOptions();
   const drain = button("drain", "", { change: () => post("drain"), obstacle: ({ own }) => own.draining && "It is draining already." });
   drain.append(" ", make("small", "", "soft"));
   const undrain = button("undrain", "", {

@@ -69,7 +69,7 @@ function showHeadline({ state, headline, advice }, facts) {
   document.body.classList.toggle("stale", state === "unknown");
   setText(byId("state"), word + ": ");
   setText(byId("finding"), headline);
-  setText(byId("advice"), advice || "Nothing needs to be done.");
+  setText(byId("advice"), advice || `Nothing needs to be done${options.fleet ? " on this host" : ""}.`);
   setText(byId("facts"), facts);
   setText(byId("emblem"), emblem);
   document.title = byId("headline").textContent + " · " + (options.group ? `Raft group ${options.group}` : pageTitle);

@@ -27,7 +27,7 @@ func TestPageOfManyGroups(t *testing.T) {
 	last, all := fmt.Sprint(uint64(math.MaxUint64)), fmt.Sprintf("%d of %[1]d groups", *groups)
 	b := open(t, serve(t, handler.ServeHTTP))
 	b.awaitHeadline("Healthy", all)
-	b.await(`/^[\d,]+ asleep$/.test($("#legend").textContent) && $("#rows").rows.length === 100 && !$("#actions button")`)
+	b.await(`/^[\d,]+ asleep$/.test($("#legend").textContent) && $("#rows").rows.length === 100 && !$("#actions button") && $("#fleet").hidden`)
 	b.checkLayouts("many-healthy")
 
 	hosts.Network.Isolate("c")

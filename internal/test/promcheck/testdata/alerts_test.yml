@@ -304,3 +304,50 @@ tests:
         eval_time: 25m
         exp_samples: [{labels: '{alertname="RaftRetentionLost",node="a"}', value: 1}]
       - {expr: ALERTS, eval_time: 90m, exp_samples: []}
+  # A fleet in trouble, whose planner changes from a to b, and one without a planner.
+  - interval: 1m
+    input_series:
+      - {series: 'raft_fleet_planner{job="raft",node="a"}', values: 1x40 0x79}
+      - {series: 'raft_fleet_planner{job="raft",node="b"}', values: 0x40 1x79}
+      - {series: 'raft_fleet_settled{job="raft",node="a"}', values: 0x40 stale}
+      - {series: 'raft_fleet_settled{job="raft",node="b"}', values: _x41 0x39 1x39}
+      - {series: 'raft_fleet_paused{job="raft",node="a"}', values: 1x40 stale}
+      - {series: 'raft_fleet_paused{job="raft",node="b"}', values: _x41 1x39 0x39}
+      - {series: 'raft_fleet_shards{job="raft",node="b",state="lost"}', values: _x41 2x39 0x39}
+      - {series: 'raft_fleet_shards{job="raft",node="b",state="unavailable"}', values: _x41 3x39 0x39}
+      - {series: 'raft_fleet_shards{job="raft",node="b",state="healthy"}', values: _x41 9x79}
+      - {series: 'raft_fleet_planner{job="other",node="c"}', values: 0x80 1x39}
+    promql_expr_test:
+      - expr: count by(alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="RaftFleetUnsettled",job="raft"}', value: 1}
+          - {labels: '{alertname="RaftFleetPaused",job="raft"}', value: 1}
+          - {labels: '{alertname="RaftFleetShardsLost",job="raft"}', value: 1}
+          - {labels: '{alertname="RaftFleetShardsUnavailable",job="raft"}', value: 1}
+          - {labels: '{alertname="RaftFleetNoPlanner",job="other"}', value: 1}
+      - {expr: ALERTS, eval_time: 110m, exp_samples: []}
+  # Delivery is too slow on a, and stands still on b. A shard on c is full. Host d is busy, and keeps up.
+  - interval: 1m
+    input_series:
+      - {series: 'raft_fleet_events{node="a"}', values: 0+500x50 0x49}
+      - {series: 'raft_fleet_delivered_events_total{node="a"}', values: 0+100x100}
+      - {series: 'raft_fleet_events{node="b"}', values: 3x50 0x49}
+      - {series: 'raft_fleet_delivered_events_total{node="b"}', values: 7x50 10x49}
+      - {series: 'raft_fleet_fullest_backlog_ratio{node="c"}', values: 1x50 0x49}
+      - {series: 'raft_fleet_store_full{node="c"}', values: 1x50 0x49}
+      - {series: 'raft_fleet_store_damaged{node="c"}', values: 1x50 0x49}
+      - {series: 'raft_fleet_events{node="d"}', values: 5000x100}
+      - {series: 'raft_fleet_delivered_events_total{node="d"}', values: 0+90000x100}
+      - {series: 'raft_fleet_fullest_backlog_ratio{node="d"}', values: 0.1x100}
+    promql_expr_test:
+      - expr: count by(alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="RaftFleetBacklogGrows",node="a"}', value: 1}
+          - {labels: '{alertname="RaftFleetBacklogGrows",node="b"}', value: 1}
+          - {labels: '{alertname="RaftFleetBacklogGrows",node="c"}', value: 1}
+          - {labels: '{alertname="RaftFleetBacklogFull",node="c"}', value: 1}
+          - {labels: '{alertname="RaftFleetStoreFull",node="c"}', value: 1}
+          - {labels: '{alertname="RaftFleetStoreDamaged",node="c"}', value: 1}
+      - {expr: ALERTS, eval_time: 90m, exp_samples: []}
