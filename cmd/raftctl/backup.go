@@ -40,6 +40,9 @@ func (t *tool) backup(ctx context.Context) error {
 		if err := t.findCluster(ctx); err != nil {
 			return err
 		}
+		if t.hasFleet() {
+			return t.onFleet(ctx, (*fleet).backupAll, "only", "except", "stale", "diverged")
+		}
 		if t.hasHosts() {
 			return t.backupSet(ctx)
 		}

@@ -37,9 +37,7 @@ func (t *tool) backupSet(ctx context.Context) error {
 	if err := t.confirmSmallerSet(groups); err != nil {
 		return err
 	}
-	ctx, stop := t.untilSignal(ctx) // to remove the unfinished files
-	defer stop()
-	w := recovery.SetWriter{Groups: groups, Insists: t.force, Progress: t.progress("groups backed up")}
+	w := recovery.SetWriter{Groups: groups}
 	w.IsLeftOut = func(group raft.GroupID) bool { return !t.selects(group) } // confirmSmallerSet has asked
 	w.Take = func(ctx context.Context, group raft.GroupID, file *recovery.Draft) error {
 		doubt, err := t.backupGroup(ctx, s, group, file)
@@ -50,14 +48,9 @@ func (t *tool) backupSet(ctx context.Context) error {
 		}
 		return err
 	}
-	backups, kept, err := w.Write(ctx, t.args[0])
-	if errors.Is(err, raft.ErrDataDirInUse) {
-		return fmt.Errorf("another backup is under way in %s: wait for it to end", t.args[0])
-	} else if err != nil {
-		return withForceAdvice(err)
-	}
-	for _, dir := range kept {
-		t.warnOfKept(dir)
+	backups, err := t.writeSet(ctx, w)
+	if err != nil {
+		return err
 	}
 	verdict := "Each has every acknowledged write."
 	for _, line := range doubts.lines() {
@@ -70,6 +63,23 @@ func (t *tool) backupSet(ctx context.Context) error {
 	}
 	result := object{"backups": backups, "current": len(doubts.texts) == 0, "complete": isComplete}
 	return t.printf(result, "The set %s, with %s. %s", extent, describeSet(backups), verdict)
+}
+
+// writeSet writes to the directory in the argument.
+func (t *tool) writeSet(ctx context.Context, w recovery.SetWriter) ([]recovery.GroupBackup, error) {
+	ctx, stop := t.untilSignal(ctx) // to remove the unfinished files
+	defer stop()
+	w.Insists, w.Progress = t.force, t.progress("groups backed up")
+	backups, kept, err := w.Write(ctx, t.args[0])
+	if errors.Is(err, raft.ErrDataDirInUse) {
+		return nil, fmt.Errorf("another backup is under way in %s: wait for it to end", t.args[0])
+	} else if err != nil {
+		return nil, withForceAdvice(err)
+	}
+	for _, dir := range kept {
+		t.warnOfKept(dir)
+	}
+	return backups, nil
 }
 
 // confirmSmallerSet warns if the directory has a set with further groups. It asks if the flags leave one of those out.

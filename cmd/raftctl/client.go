@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"os"
+	"slices"
 	"strings"
 	"sync/atomic"
 )
@@ -38,16 +39,19 @@ func post(path string, body []byte) request {
 }
 
 func (r request) isChange() bool {
-	return r.method != http.MethodGet && !strings.HasPrefix(r.path, "/backup")
+	reads := func(path string) bool { return strings.HasPrefix(r.path, path) }
+	return r.method != http.MethodGet && !slices.ContainsFunc([]string{"/backup", "/fleet/backup/", "/fleet/restore/inspect"}, reads)
 }
 
 // unanswered returns the error for a request that was sent and not answered.
 func (r request) unanswered(err error) error {
 	switch {
-	case r.path == restorePath: // its advice depends on how far the upload has come
+	case strings.HasPrefix(r.path, restorePath): // its advice depends on how far the upload has come
 		return exitError{err, exitUnknown}
 	case strings.HasPrefix(r.path, "/groups/") && r.isChange():
 		return failf(exitUnknown, `%w; the change may still happen: see "raftctl groups"`, err)
+	case strings.HasPrefix(r.path, "/fleet/") && r.isChange():
+		return failf(exitUnknown, `%w; the change may still happen: see "raftctl fleet"`, err)
 	case r.path == drainPath:
 		return failf(exitUnknown, `%w; the change may still happen: see "raftctl status"`, err)
 	case r.isChange():
@@ -63,6 +67,11 @@ func (t *tool) call(ctx context.Context, nodes []node, r request, result any) er
 	if err != nil {
 		return err
 	}
+	return r.decode(response, result)
+}
+
+// decode reads an answer, and closes it.
+func (r request) decode(response *http.Response, result any) error {
 	defer response.Body.Close()
 	if err := json.NewDecoder(io.LimitReader(response.Body, maxAnswerBytes)).Decode(result); err != nil {
 		return r.unanswered(fmt.Errorf("%s does not answer like an admin handler: %w", response.Request.URL.Redacted(), err))

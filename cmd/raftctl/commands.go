@@ -21,7 +21,7 @@ type command struct {
 	summary, details, example string
 }
 
-var commands = slices.Concat(onlineCommands, offlineCommands)
+var commands = slices.Concat(onlineCommands, fleetCommands, offlineCommands)
 
 // onlineCommands talk to running nodes.
 var onlineCommands = []*command{
@@ -93,6 +93,8 @@ it comes from the most advanced node, with a warning. FILE is replaced only once
 backup is complete and checked. It may be a link, a pipe, or - for standard output.
 On hosts, without -group, FILE is a directory. It gets a set: a backup of each group, and
 last a manifest. An earlier set there is replaced once the new one is complete.
+On a fleet one address is enough. The set has the catalog and every shard, or the command fails,
+so -only, -except, -stale and -diverged are refused. "restore DIR" brings it back.
 -force is needed to replace a backup that is newer or of another cluster, a set with further
 groups, or a file that is no backup. It also accepts that hosts may have groups that do not show.
 An earlier backup is deleted only if the new one continues it. Otherwise it is kept, as
@@ -136,7 +138,9 @@ is deleted once its group has removed it. If no other host can take it, it is on
 that 3 voters are left, or -voters. With -voters, groups with fewer get more. Exits with 1 if a
 group cannot move, and says why. If the command is interrupted, repeat it. It fails for a HOST that
 neither answers nor is a member. -force accepts one, as when a dead host is retired already.
-A witness is never replaced, only removed. See docs/operations/hosts.md#add-and-retire-hosts.`,
+A witness is never replaced, only removed. See docs/operations/hosts.md#add-and-retire-hosts.
+On a fleet one address is enough, and -yes is the only flag of its own. The planner moves the replicas,
+and goes on if the command ends. The command waits as long as moves are made. The ID stays barred.`,
 		example: "retire host2",
 	},
 	{
@@ -144,7 +148,9 @@ A witness is never replaced, only removed. See docs/operations/hosts.md#add-and-
 		summary: "spread the replicas over the hosts and their zones",
 		details: `Give -addr all hosts, new ones too. Works like "retire", and also deletes the replicas
 that their groups have removed. With -voters, groups that have fewer get more, as they need
-after "restore" or "recover". See docs/operations/hosts.md#add-and-retire-hosts.`,
+after "restore" or "recover". See docs/operations/hosts.md#add-and-retire-hosts.
+A fleet balances itself. There the command moves nothing, and waits until the fleet has settled.
+It fails if the planner is paused, or makes no move for -timeout (default 10m).`,
 		example: "rebalance -voters 3",
 	},
 	{
@@ -188,16 +194,32 @@ See docs/operations/hosts.md#update-hosts.`,
 	},
 }
 
-// findCommand returns the command with the longest name that words begin with, or nil.
-func findCommand(words []string) (c *command, args []string) {
-	for n := min(2, len(words)); n > 0; n-- {
+// findForms returns the commands with the longest name that words begin with. They differ in their arguments.
+func findForms(words []string) (forms []*command, args []string) {
+	for n := min(2, len(words)); n > 0 && forms == nil; n-- {
 		for _, c := range commands {
 			if slices.Contains(c.names, strings.ToLower(strings.Join(words[:n], " "))) {
-				return c, words[n:]
+				forms, args = append(forms, c), words[n:]
 			}
 		}
 	}
-	return nil, nil
+	return forms, args
+}
+
+// findCommand returns the form that takes so many arguments, or else the last. It returns nil if there is none.
+func findCommand(words []string) (c *command, args []string) {
+	forms, args := findForms(words)
+	for _, c = range forms {
+		if c.takes(len(args)) {
+			break
+		}
+	}
+	return c, args
+}
+
+func (c *command) takes(args int) bool {
+	most := len(strings.Fields(c.args))
+	return (args <= most || strings.HasSuffix(c.args, "...")) && args >= most-strings.Count(c.args, "[")
 }
 
 // unknownCommand names the commands that begin with a word, if there are any.
@@ -218,7 +240,7 @@ func (c *command) usage() string { return strings.TrimSpace(c.names[0] + " " + c
 
 func (c *command) flagNames() []string {
 	names := append(strings.Fields(c.flags), "o")
-	if c.online && c.scope != wholeHosts {
+	if c.online && c.scope != wholeHosts && c.scope != wholeFleet {
 		names = append(names, "group")
 	}
 	if c.online {
@@ -229,8 +251,7 @@ func (c *command) flagNames() []string {
 
 // check refuses flags of other commands, and wrong arguments. An empty one is usually an unset variable.
 func (c *command) check(flags *flag.FlagSet, args []string) (err error) {
-	most := len(strings.Fields(c.args))
-	if len(args) > most && !strings.HasSuffix(c.args, "...") || len(args) < most-strings.Count(c.args, "[") || slices.Contains(args, "") {
+	if !c.takes(len(args)) || slices.Contains(args, "") {
 		return fmt.Errorf("the arguments are %q: want raftctl %s", args, c.usage())
 	}
 	flags.Visit(func(f *flag.Flag) {

@@ -32,6 +32,15 @@ func (t *tool) newClient() (*http.Client, error) {
 	}, nil
 }
 
+// keepingConnections returns a tool that uses up to so many connections to a node again. It is for requests that change nothing,
+// because a connection that has just broken would leave their outcome unknown.
+func (t *tool) keepingConnections(count int) *tool {
+	one, client, transport := *t, *t.client, t.client.Transport.(*http.Transport).Clone()
+	transport.DisableKeepAlives, transport.MaxIdleConnsPerHost = false, count
+	one.client, client.Transport = &client, transport
+	return &one
+}
+
 func connectTCP(ctx context.Context, address string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "tcp", address)
 }
@@ -62,4 +71,12 @@ func (c timedConn) Read(p []byte) (int, error) {
 		return 0, err
 	}
 	return c.Conn.Read(p)
+}
+
+// Write begins the time anew, because the read of a connection that is used again has begun before the request.
+func (c timedConn) Write(p []byte) (int, error) {
+	if err := c.SetDeadline(time.Now().Add(c.timeout)); err != nil {
+		return 0, err
+	}
+	return c.Conn.Write(p)
 }

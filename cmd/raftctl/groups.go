@@ -61,18 +61,19 @@ type groupsLook struct {
 	absent    []raft.NodeID
 }
 
-func (t *tool) groups(ctx context.Context) error {
-	patience := defaultWait
+// patience returns how long a command waits until all is well.
+func (t *tool) patience() time.Duration {
 	if t.given["timeout"] {
-		patience = t.timeout
+		return t.timeout
 	}
+	return defaultWait
+}
+
+func (t *tool) groups(ctx context.Context) error {
 	look, err := t.lookAtGroups(ctx)
-	shownAt := time.Now()
-	for end := shownAt.Add(patience); t.wait && (isUnavailable(err) || len(look.problems) > 0) && time.Now().Before(end) && pause(ctx, roundPause); {
-		if time.Since(shownAt) >= progressInterval {
-			shownAt = time.Now()
-			fmt.Fprintf(t.stderr, "Waiting: %s.\n", printable(cmp.Or(strings.Join(look.problems, "; "), "no host answers")))
-		}
+	show := t.occasional()
+	for end := time.Now().Add(t.patience()); t.wait && (isUnavailable(err) || len(look.problems) > 0) && time.Now().Before(end) && pause(ctx, roundPause); {
+		show("Waiting: %s.", cmp.Or(strings.Join(look.problems, "; "), "no host answers"))
 		look, err = t.lookAtGroups(ctx)
 	}
 	if len(t.usable()) > 0 {

@@ -20,6 +20,7 @@ const (
 	singleCluster scope = iota // nodes, or one group of hosts
 	wholeHosts
 	eitherScope
+	wholeFleet
 )
 
 // checkScope returns an error if the command does not suit the addresses.
@@ -63,9 +64,13 @@ func (t *tool) chooseHost(ctx context.Context) (node, error) {
 	}
 }
 
-func (t *tool) overviewOf(ctx context.Context, host node) (o raft.HostOverview, err error) {
-	err = t.call(ctx, []node{host}, get("/groups"), &o)
-	return o, err
+func (t *tool) overviewOf(ctx context.Context, host node) (o raft.HostOverview, isInFleet bool, err error) {
+	r := get("/groups")
+	response, err := t.open(ctx, []node{host}, r)
+	if err == nil {
+		isInFleet, err = isFromFleet(response), r.decode(response, &o)
+	}
+	return o, isInFleet, err
 }
 
 func (t *tool) hostStatus(ctx context.Context) error {
@@ -73,7 +78,7 @@ func (t *tool) hostStatus(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	o, err := t.overviewOf(ctx, host)
+	o, _, err := t.overviewOf(ctx, host)
 	if err != nil {
 		return err
 	}

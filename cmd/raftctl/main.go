@@ -131,7 +131,8 @@ func (t *tool) run(ctx context.Context, args []string) error {
 		return unknownCommand(words[0])
 	}
 	if t.help {
-		return c.printHelp(t.stdout, flags)
+		forms, _ := findForms(words)
+		return printHelp(t.stdout, forms, flags)
 	}
 	if err := errors.Join(c.check(flags, rest), t.settings.check(), t.checkEnvironment(c)); err != nil {
 		return exitError{err, exitUsage}

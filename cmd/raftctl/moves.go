@@ -44,8 +44,14 @@ func (t *tool) rebalance(ctx context.Context) error {
 }
 
 func (m *mover) run(ctx context.Context) (err error) {
-	if m.survey, err = m.findHosts(ctx); err != nil {
+	if err = m.findCluster(ctx); err == nil && !m.hasFleet() { // a fleet needs no slow address
+		m.survey, err = m.awaitHosts(ctx)
+	}
+	if err != nil {
 		return err
+	}
+	if m.hasFleet() || m.survey.hasFleet {
+		return m.onFleet(ctx, m.leaveToPlanner, "force", "dry-run", "voters", "parallel")
 	}
 	m.warnOfSkipped()
 	m.plan = placement.Plan(m.survey.overviews, m.goal)
@@ -73,6 +79,13 @@ func (m *mover) run(ctx context.Context) (err error) {
 		return fmt.Errorf("%w; %d moves are made, and those under way go on: repeat the command", err, outcome.Moved)
 	}
 	return m.report(outcome, err == nil)
+}
+
+func (m *mover) leaveToPlanner(f *fleet, ctx context.Context) error {
+	if m.goal.Balance {
+		return f.awaitBalance(ctx)
+	}
+	return f.retireHosts(ctx, m.goal.Retire)
 }
 
 // checkHosts refuses a part of the hosts from which the goal would only seem to be reached.
@@ -148,6 +161,10 @@ func (m *mover) execute(ctx context.Context) (placement.Outcome, error) {
 		s, err := m.surveyHosts(ctx)
 		if err != nil && ctx.Err() == nil {
 			s, err = m.findHosts(ctx)
+		}
+		if s.hasFleet { // it did not answer at the start
+			abort(errors.New("one of the addresses is that of a fleet, whose planner alone moves replicas"))
+			return nil, context.Cause(ctx)
 		}
 		for id, n := range s.nodes {
 			executor.Hosts[id] = remoteHost{m.tool, n.base, abort}

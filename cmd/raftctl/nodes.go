@@ -31,6 +31,8 @@ type node struct {
 	isHost  bool        // it serves a whole host, and status has only its ID
 	options raft.ReadyOptions
 	err     error // why it did not answer
+
+	isInFleet bool // it serves a whole host, which is part of a fleet
 }
 
 func (n node) isRunning() bool { return n.err == nil && !health.HasStopped(n.status) }
@@ -192,7 +194,7 @@ func (t *tool) probe(ctx context.Context, base string) node {
 	if n.isHost = response.Header.Get("Raft-Host") != ""; n.isHost {
 		var s raft.HostStatus
 		_ = answer.Decode(&s) // as below
-		n.status.ID = s.ID
+		n.status.ID, n.isInFleet = s.ID, isFromFleet(response)
 	} else if answer.Decode(&n.status) != nil {
 		n.status = raft.Status{} // the command's own request shows what is wrong
 	}

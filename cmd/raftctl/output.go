@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -53,12 +54,40 @@ func (t *tool) warnf(format string, args ...any) {
 
 // progress returns a function that reports now and then how far a long command is, such as "3 of 9 groups restored".
 func (t *tool) progress(what string) recovery.Progress {
-	shownAt := time.Now()
+	show := t.occasional()
 	return func(done, total int) {
-		if time.Since(shownAt) >= progressInterval && done < total {
-			shownAt = time.Now()
-			fmt.Fprintf(t.stderr, "Progress: %d of %d %s.\n", done, total, what)
+		if done < total {
+			show("Progress: %d of %d %s.", done, total, what)
 		}
+	}
+}
+
+// occasional returns a function that prints a line to standard error, unless it has done so lately.
+func (t *tool) occasional() func(format string, args ...any) {
+	shownAt := time.Now()
+	return func(format string, args ...any) {
+		if time.Since(shownAt) >= progressInterval {
+			shownAt = time.Now()
+			fmt.Fprintln(t.stderr, printable(fmt.Sprintf(format, args...)))
+		}
+	}
+}
+
+// watchProgress asks now and then how far a change is, and prints what is new.
+func (t *tool) watchProgress(ctx context.Context, describe func(context.Context) string) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var group sync.WaitGroup
+	group.Go(func() {
+		for shown := ""; pause(ctx, progressInterval); {
+			if line := describe(ctx); line != "" && line != shown {
+				fmt.Fprintln(t.stderr, "Progress:", printable(line))
+				shown = line
+			}
+		}
+	})
+	return func() {
+		cancel()
+		group.Wait()
 	}
 }
 

@@ -2,10 +2,8 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"slices"
 
@@ -133,34 +131,14 @@ func notRestored(err error) error { return fmt.Errorf("%w; nothing is changed", 
 
 // restoreOn sends the backup to one node. Without an answer of its handler, the error has the code exitUnknown.
 func (t *tool) restoreOn(ctx context.Context, n node, body *upload) (raft.Index, error) {
-	ctx, stop := t.whileAnswering(ctx, n)
-	defer stop()
-	url := n.base + restorePath
-	if t.force {
-		url += "?foreign=true"
-	}
-	response, err := t.sendUpload(ctx, url, body)
-	switch {
-	case err != nil && ctx.Err() != nil:
-		return 0, exitError{context.Cause(ctx), exitUnknown}
-	case err != nil:
-		return 0, exitError{err, exitUnknown}
-	}
-	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK {
-		return 0, restoreRefusal(response)
-	}
 	var answer struct{ Index raft.Index }
-	if json.NewDecoder(io.LimitReader(response.Body, maxAnswerBytes)).Decode(&answer) != nil || answer.Index == 0 || !isFromAdmin(response) {
-		return 0, failf(exitUnknown, "%s does not answer like an admin handler", response.Request.URL.Redacted())
+	r := post(restorePath, nil)
+	if t.force {
+		r.path += "?foreign=true"
 	}
-	return answer.Index, nil
-}
-
-func restoreRefusal(response *http.Response) error {
-	err := post(restorePath, nil).refusal(response)
-	if response.StatusCode == http.StatusInternalServerError { // from middleware that has recovered from a panic
-		return exitError{err, exitUnknown}
+	err := t.callWithUpload(ctx, n, r, body, &answer)
+	if err == nil && answer.Index == 0 {
+		err = failf(exitUnknown, "%s does not answer like an admin handler", n.host())
 	}
-	return err
+	return answer.Index, err
 }

@@ -32,6 +32,9 @@ func (t *tool) replaceStates(ctx context.Context) error {
 		return err
 	}
 	defer t.warnOfSkipped()
+	if s.hasFleet {
+		return notRestored(errors.New(`these hosts are a fleet, whose catalog must not be replaced: see "raftctl help restore"`))
+	}
 	if missing := without(groupsOf(backups), s.groups()); len(missing) > 0 {
 		return notRestored(fmt.Errorf(`no host has %s: leave that out with -except, and see "raftctl help restore"`, describeGroups(missing)))
 	}

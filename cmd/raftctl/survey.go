@@ -18,6 +18,7 @@ type survey struct {
 	overviews []raft.HostOverview
 	nodes     map[raft.NodeID]node
 	replicas  map[raft.GroupID][]replica // in the order of the addresses
+	hasFleet  bool                       // some of the hosts are part of one
 }
 
 type replica struct {
@@ -33,6 +34,11 @@ func (t *tool) findHosts(ctx context.Context) (survey, error) {
 	if err := t.findCluster(ctx); err != nil {
 		return survey{}, err
 	}
+	return t.awaitHosts(ctx)
+}
+
+// awaitHosts is findHosts for addresses that were probed already.
+func (t *tool) awaitHosts(ctx context.Context) (survey, error) {
 	for t.awaitSlow(ctx) {
 	}
 	if n := t.usable()[0]; !t.hasHosts() && n.err == nil {
@@ -45,12 +51,12 @@ func (t *tool) findHosts(ctx context.Context) (survey, error) {
 // surveyHosts asks the hosts that were found. A host that is named twice counts once.
 func (t *tool) surveyHosts(ctx context.Context) (survey, error) {
 	hosts := t.usable()
-	overviews := make([]raft.HostOverview, len(hosts))
+	overviews, inFleet := make([]raft.HostOverview, len(hosts)), make([]bool, len(hosts))
 	err := recovery.Each(ctx, len(hosts), len(hosts), nil, func(ctx context.Context, i int) (err error) {
-		overviews[i], err = t.overviewOf(ctx, hosts[i])
+		overviews[i], inFleet[i], err = t.overviewOf(ctx, hosts[i])
 		return err
 	})
-	s := survey{nodes: map[raft.NodeID]node{}, replicas: map[raft.GroupID][]replica{}}
+	s := survey{nodes: map[raft.NodeID]node{}, replicas: map[raft.GroupID][]replica{}, hasFleet: slices.Contains(inFleet, true)}
 	for i, o := range overviews {
 		id := o.Status.ID
 		if slices.ContainsFunc(s.overviews, func(other raft.HostOverview) bool { return isSameHost(o, other) }) {

@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/raft/raft"
@@ -107,26 +105,8 @@ func transfersTo(id raft.NodeID, members []raft.MemberStatus) (lines []string) {
 
 // showProgress reports the transfers to a member on standard error, until stop is called.
 func (t *tool) showProgress(ctx context.Context, id raft.NodeID) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var group sync.WaitGroup
-	group.Go(func() {
-		var shown []string
-		for tick := time.Tick(progressInterval); ; {
-			select {
-			case <-ctx.Done():
-				return
-			case <-tick:
-			}
-			members, _ := t.clusterStatus(ctx, bestInformed(t.nodes)) // the change does not depend on it
-			lines := transfersTo(id, members)
-			if len(lines) > 0 && !slices.Equal(lines, shown) {
-				fmt.Fprintln(t.stderr, "Progress:", printable(strings.Join(lines, "; ")))
-				shown = lines
-			}
-		}
+	return t.watchProgress(ctx, func(ctx context.Context) string {
+		members, _ := t.clusterStatus(ctx, bestInformed(t.nodes)) // the change does not depend on it
+		return strings.Join(transfersTo(id, members), "; ")
 	})
-	return func() {
-		cancel()
-		group.Wait()
-	}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -48,6 +49,27 @@ func (u *upload) end() (hasBegun, isWhole bool) {
 	u.begin.Do(func() {})
 	_ = u.Close() // never fails
 	return u.hasBegun, u.isWhole.Load()
+}
+
+// callWithUpload is call for a request with a backup as its body. It waits for as long as the node answers probes.
+func (t *tool) callWithUpload(ctx context.Context, n node, r request, body *upload, result any) error {
+	ctx, stop := t.whileAnswering(ctx, n)
+	defer stop()
+	response, err := t.sendUpload(ctx, n.base+r.path, body)
+	if err != nil {
+		return r.unanswered(cmp.Or(context.Cause(ctx), err))
+	}
+	defer response.Body.Close()
+	switch {
+	case response.StatusCode == http.StatusInternalServerError && r.isChange(): // it may be from middleware that has recovered from a panic
+		return exitError{r.refusal(response), exitUnknown}
+	case response.StatusCode != http.StatusOK:
+		return r.refusal(response)
+	case !isFromAdmin(response):
+		return r.unanswered(fmt.Errorf("%s does not answer like an admin handler", response.Request.URL.Redacted()))
+	default:
+		return r.decode(response, result)
+	}
 }
 
 // sendUpload posts a body of any size, and waits for the answer as long as ctx lasts.

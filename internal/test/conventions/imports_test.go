@@ -51,7 +51,7 @@ var mayImport = map[string]string{
 
 	// These are built on the public package.
 	"admin":      "raft backup health hooks pagestyle recovery finding errcode textfile",
-	"raftctl":    "raft backup health placement proto recovery textfile finding errcode suggestion",
+	"raftctl":    "raft admin backup health placement proto recovery textfile finding errcode suggestion",
 	"placement":  "raft finding health recovery",
 	"health":     "raft proto quorum finding hooks suggestion",
 	"suggestion": "",
