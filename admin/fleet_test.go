@@ -113,8 +113,8 @@ func TestCallOfAFleetSaysWhatItHasWaitedFor(t *testing.T) {
 		h, began := handler(everything), time.Now()
 		assert.Regexp(t, `waited for c.*"code":"timeout"`, expect(t, h, 504, "POST /fleet/retire?host=c"))
 		assert.Equal(t, fleetTimeout, time.Since(began))
-		assert.Regexp(t, `waited for c.*"code":"not_accepted"`, expect(t, h, 503, "POST /fleet/backup/group?version=1&group=1&timeout=1h"))
-		assert.Equal(t, fleetTimeout+time.Hour, time.Since(began))
+		assert.Regexp(t, `waited for c.*"code":"not_accepted"`, expect(t, h, 503, "POST /fleet/backup/group?version=1&group=1&timeout=40s"))
+		assert.Equal(t, fleetTimeout+40*time.Second, time.Since(began))
 	})
 }
 

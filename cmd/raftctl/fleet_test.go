@@ -101,6 +101,9 @@ func TestRetireOnAFleetWaitsWhileMovesAreMade(t *testing.T) {
 		s.run("retire b,c -yes", 0, "has retired b,c")
 		f.expect(t, "retire b", "retire c")
 
+		for _, host := range f.hosts.ByID { // their heartbeats make virtual time slow
+			require.NoError(t, host.Stop(t.Context()))
+		}
 		f.set(func() {
 			f.status.Hosts[2], f.status.MoveCount = admin.FleetHost{ID: "c", State: "retiring", Replicas: 3}, 1
 		})
