@@ -1,0 +1,140 @@
+package fleet
+
+import (
+	"context"
+	"maps"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/fleet/internal/catalog"
+	"github.com/raft/raft/fleet/internal/plan"
+)
+
+// planner carries out the decisions of package plan, for one term of the catalog's leader. It decides nothing.
+type planner struct {
+	*Fleet
+	node     *raft.Node
+	began    time.Time
+	rules    plan.Planner
+	surveyor surveyor
+	last     plan.Survey
+
+	tasks        sync.WaitGroup
+	round        *round      // the last one
+	isRecasting  atomic.Bool // the members of the catalog are being changed
+	status       atomic.Pointer[Status]
+	asked        chan struct{} // holds one token while a caller waits for a step
+	nextStepDone atomic.Pointer[chan struct{}]
+}
+
+func (f *Fleet) plan(ctx context.Context, node *raft.Node) {
+	p := &planner{Fleet: f, node: node, began: time.Now(), asked: make(chan struct{}, 1)}
+	p.rules = plan.Planner{ElectionTimeout: f.timeouts(1), DeadAfter: f.config.DeadAfter}
+	p.nextStepDone.Store(new(make(chan struct{})))
+	f.planner.Store(p)
+	defer f.planner.CompareAndSwap(p, nil)
+	defer p.tasks.Wait()
+	for ctx.Err() == nil {
+		select {
+		case <-p.asked:
+		default:
+		}
+		done := p.nextStepDone.Swap(new(make(chan struct{})))
+		state, changed := f.catalog.State()
+		isUrgent, cost := p.step(ctx, state)
+		close(*done)
+		var roundEnded <-chan struct{}
+		if p.round != nil && !p.round.isSeen {
+			roundEnded = p.round.ended
+		}
+		_ = f.pause(ctx, max(2*cost, f.timeouts(0.1)), nil) // so surveys of many shards leave time for the work that they watch
+		if !isUrgent {
+			select {
+			case <-time.After(f.timeouts(2)):
+			case <-changed:
+			case <-roundEnded:
+			case <-p.asked:
+			case <-ctx.Done():
+			}
+		}
+	}
+}
+
+// step returns whether the next one should follow soon, and how long the hosts and the rules have worked for it.
+func (p *planner) step(ctx context.Context, state *catalog.State) (isUrgent bool, cost time.Duration) {
+	survey := plan.Survey{Catalog: state, Leader: p.node.Status(), Failures: p.last.Failures}
+	isIdle := p.round == nil || p.round.hasEnded()
+	if isIdle && p.round != nil && !p.round.isSeen {
+		survey.Failures, p.round.isSeen = p.round.failures, true
+	}
+	survey.Reports, survey.Silences, cost = p.surveyor.askAll(ctx, p.Fleet, state, survey.Leader.Members)
+	last := p.status.Load()
+	if ctx.Err() != nil || last != nil && last.Settled && isSame(survey, p.last) {
+		return false, cost
+	}
+	began := time.Now()
+	d := p.rules.Step(time.Since(p.began), survey)
+	cost += time.Since(began)
+	p.last = survey
+	p.status.Store(&d.Status)
+	p.logChanges(last, &d.Status)
+	if !isIdle && p.round.premise != d.Premise {
+		p.round.cancel()
+	}
+	if now, _ := p.catalog.State(); isIdle && now == state && len(d.Round.Moves)+len(d.Round.Leftovers) > 0 {
+		p.round = p.beginRound(ctx, &d, survey.Leader.Term)
+	}
+	if len(d.Roles)+len(d.Add) > 0 && !p.isRecasting.Swap(true) {
+		p.tasks.Go(func() { p.recast(ctx, d.Roles, d.Add, survey.Leader.ConfigurationIndex) })
+	}
+	if d.Command.HasPlan() {
+		d.Command.Random = rand.Uint64()
+		_, _ = p.node.Propose(ctx, d.Command.Encode()) // the next step has what has failed
+	}
+	return d.IsUrgent, cost
+}
+
+// isSame compares pointers, because a report that has not changed is not sent again.
+func isSame(a, b plan.Survey) bool {
+	return a.Catalog == b.Catalog && a.Leader.ConfigurationIndex == b.Leader.ConfigurationIndex && maps.Equal(a.Reports, b.Reports)
+}
+
+// recast changes the members of the catalog.
+func (p *planner) recast(ctx context.Context, roles []raft.MemberChange, add []raft.Member, planned raft.Index) {
+	defer p.isRecasting.Store(false)
+	ctx, cancel := context.WithTimeout(ctx, p.timeouts(20))
+	defer cancel()
+	var err error
+	if len(add) > 0 {
+		err = p.node.EnsureMember(ctx, add[rand.N(len(add))]) // so one that fails holds up no other
+	} else {
+		_, err = p.node.ChangeMembers(ctx, planned, roles...)
+	}
+	if err != nil && ctx.Err() == nil {
+		p.warnings.Info("cannot change the members of the catalog yet", zap.String("because", err.Error()))
+	}
+}
+
+// logChanges has a line for each host whose state has changed.
+func (p *planner) logChanges(before, after *Status) {
+	was := map[raft.NodeID]string{}
+	if before != nil {
+		for _, h := range before.Hosts {
+			was[h.ID] = h.State
+		}
+	}
+	for _, h := range after.Hosts {
+		if h.State == was[h.ID] {
+			continue
+		} else if h.State == "dead" {
+			p.log.Warn("replace host", zap.String("peer", string(h.ID)), zap.String("because", "it has been silent for DeadAfter: "+h.Trouble))
+		} else if before != nil {
+			p.log.Info("host is "+h.State, zap.String("peer", string(h.ID)))
+		}
+	}
+}
