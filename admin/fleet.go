@@ -11,7 +11,7 @@ import (
 // Fleet is what [FleetHandler] serves. Package fleet implements it, and programs call that package's Handler instead.
 //
 // The methods wait and retry until ctx ends, and their errors then say what they have waited for. An error that matches
-// [raft.ErrInvalidChange] means that the request itself is wrong.
+// [raft.ErrInvalidChange] means that the request itself is wrong, and one that matches [raft.ErrNotAccepted] that nothing has changed.
 type Fleet interface {
 	// Status answers within a few seconds, even if the catalog has no leader.
 	Status(ctx context.Context) FleetStatus

@@ -2,16 +2,11 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
 	"strconv"
-	"strings"
 	"time"
-
-	"github.com/raft/raft"
-	"github.com/raft/raft/internal/ops/errcode"
 )
 
 // fleetTimeout is how long a call of the fleet waits, unless the request says otherwise. Clients and proxies tend to give up
@@ -49,15 +44,18 @@ func callFleet(w http.ResponseWriter, r *http.Request, parameters []string, do f
 	defer cancel(nil)
 	c.timer = time.AfterFunc(c.timeout, func() { cancel(context.DeadlineExceeded) })
 	defer c.timer.Stop()
-	err = do(ctx, c)
-	switch {
-	case err == nil || ctx.Err() == nil || errors.Is(err, raft.ErrInvalidChange):
-		return err
-	case strings.HasPrefix(r.URL.Path, "/fleet/backup/"):
-		return errcode.NotAccepted.With(err)
-	default: // the cause for which it has waited could say that nothing has changed
-		return errcode.Timeout.With(err)
+	return do(timedContext{ctx}, c)
+}
+
+// timedContext has the error of a deadline once the timer of a call has cancelled it. A real deadline could not move.
+type timedContext struct{ context.Context }
+
+func (c timedContext) Err() error {
+	err := c.Context.Err()
+	if err != nil && context.Cause(c.Context) == context.DeadlineExceeded {
+		return context.DeadlineExceeded
 	}
+	return err
 }
 
 func (c *fleetCall) number(name string, bits int) (uint64, error) {

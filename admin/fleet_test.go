@@ -108,12 +108,12 @@ func TestCallOfAFleetSaysWhatItHasWaitedFor(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *stubFleet, handler func(Options) http.Handler) {
 		f.do = func(ctx context.Context, _ any) error {
 			<-ctx.Done()
-			return fmt.Errorf("waited for c: %w", raft.ErrNotAccepted)
+			return fmt.Errorf("waited for c: %w", ctx.Err())
 		}
 		h, began := handler(everything), time.Now()
-		assert.Regexp(t, `waited for c.*"code":"timeout"`, expect(t, h, 504, "POST /fleet/retire?host=c"))
+		assert.Regexp(t, `waited for c: context deadline exceeded","code":"timeout"`, expect(t, h, 504, "POST /fleet/retire?host=c"))
 		assert.Equal(t, fleetTimeout, time.Since(began))
-		assert.Regexp(t, `waited for c.*"code":"not_accepted"`, expect(t, h, 503, "POST /fleet/backup/group?version=1&group=1&timeout=40s"))
+		assert.Regexp(t, `waited for c`, expect(t, h, 504, "POST /fleet/backup/group?version=1&group=1&timeout=40s"))
 		assert.Equal(t, fleetTimeout+40*time.Second, time.Since(began))
 	})
 }

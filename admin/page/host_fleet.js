@@ -6,9 +6,11 @@ const retireButtons = new Map(); // by host
 let fleet = null; // its last status, or null while there is none
 
 // pollFleet has a loop of its own, because the status is slow without a planner, and the rest of the page must not wait for it.
+// For each status the planner asks all hosts, so it pauses longer after a slow answer.
 async function pollFleet() {
+  const began = Date.now();
   if (options.fleet) await refreshFleet();
-  setTimeout(pollFleet, fleetInterval);
+  setTimeout(pollFleet, Math.min(5 * fleetInterval, fleetInterval + 20 * (Date.now() - began)));
 }
 
 async function refreshFleet() {

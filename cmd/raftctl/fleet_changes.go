@@ -45,7 +45,17 @@ func (f *fleet) dropTables(ctx context.Context, names []string) error {
 	if err := f.confirm(plan, "drop "+count(len(names), "table")); err != nil {
 		return err
 	}
-	return f.persist(ctx, requests...)
+	err := f.persist(ctx, requests...)
+	if err != nil && hasAnyTable(f.status, names) { // a drop that has ended between two attempts leaves no table for the second
+		if s, _ := f.look(ctx); s.Planner != "" && !hasAnyTable(s, names) {
+			return nil
+		}
+	}
+	return err
+}
+
+func hasAnyTable(s admin.FleetStatus, names []string) bool {
+	return slices.ContainsFunc(s.Tables, func(t admin.FleetTable) bool { return slices.Contains(names, t.Name) })
 }
 
 // describe names the fleet for a question, because two fleets may have the same hosts and tables.
@@ -136,11 +146,15 @@ func (f *fleet) persist(ctx context.Context, requests ...request) error {
 // whileGettingOn repeats a change until a whole attempt has left the work as it was. One move of a large replica may take longer.
 func (f *fleet) whileGettingOn(ctx context.Context, change func() error) error {
 	left, changedAt := workOf(f.status), time.Now()
-	for {
+	for earlier := error(nil); ; {
 		err := change()
+		if earlier != nil && isUnavailable(err) { // that this attempt has changed nothing says nothing of the last
+			return earlier
+		}
 		if !hasWaited(err) || !pause(ctx, roundPause) {
 			return err
 		}
+		earlier = err
 		s, _ := f.look(ctx) // without an answer there is no planner
 		switch now := workOf(s); {
 		case s.Planner == "":

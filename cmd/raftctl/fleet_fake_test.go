@@ -2,10 +2,12 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -161,7 +163,10 @@ func (cutOff) Status(context.Context) admin.FleetStatus {
 }
 
 // stall waits as a fleet does whose call cannot be done.
-func stall(ctx context.Context, _ string) error {
+func stall(ctx context.Context, call string) error {
 	<-ctx.Done()
-	return fmt.Errorf("waited for a majority: %w", raft.ErrNotAccepted)
+	if strings.HasPrefix(call, "backup") {
+		return fmt.Errorf("waited for a majority: %w", raft.ErrNotAccepted)
+	}
+	return &raft.OutcomeUnknownError{Cause: errors.New("waited for a majority")}
 }

@@ -51,6 +51,21 @@ func TestTablesAndThePlannerOfAFleet(t *testing.T) {
 		s.run("table create t 1", exitUnknown, `waited for a majority.*may still happen: see "raftctl fleet"`)
 		f.intercept(func(context.Context, string) error { return raft.ErrInvalidChange })
 		s.run("table create t 1", exitFailed, "invalid")
+		s.run("table drop t -yes", exitFailed, "invalid")
+
+		f.set(func() { f.status.Tables = []admin.FleetTable{{Name: "t", State: "active"}} })
+		f.intercept(func(ctx context.Context, call string) error { // it ends just after the answer
+			defer f.set(func() { f.status.Tables = nil })
+			return stall(ctx, call)
+		})
+		s.run("table drop t -yes", 0, "has no table")
+
+		f.intercept(func(ctx context.Context, call string) error { // the first attempt has begun, and the second is refused
+			f.set(func() { f.status.Tables = []admin.FleetTable{{Name: "t", State: "creating", Shards: 1}} })
+			f.intercept(func(context.Context, string) error { return raft.ErrNotAccepted })
+			return stall(ctx, call)
+		})
+		s.run("table create t 1", exitUnknown, "may still happen")
 	})
 }
 
