@@ -4,7 +4,7 @@
 QUICK = format tidy vet staticcheck workflows test lincheck kill manual upgrade race
 
 # The parts of long.
-LONG = releases full-api full-rest nested simulation explore fuzz processes pebble-kills witness-kills vet-platforms
+LONG = releases full-api full-rest nested simulation explore fuzz processes fleet-kills witness-kills vet-platforms
 
 # The tag of each release whose programs and peers are served, or its commit if it has none. The newest comes first.
 # Releases up to 0.4.0 have no tags, so the changelog names their commits too, and fromhashicorp requires a pseudo-version.
@@ -56,7 +56,7 @@ SEQUENTIAL = $(SIMULATION) $(addprefix ./internal/,core core/raftlog driver/... 
 RACE_LATER = $(addprefix ./internal/test/acceptance/,links members repair snapshots)
 
 # Other parts of long run these tests in larger sizes.
-LARGER_ELSEWHERE = ^Test(Simulation|HostSimulation|Exploration|KilledProcessesLoseNothing|TwoAndAWitnessLoseNothing|.*Are(Replaced|Upgraded)UnderLoad)$$
+LARGER_ELSEWHERE = ^Test(Simulation|HostSimulation|Exploration|KilledProcessesLoseNothing|TwoAndAWitnessLoseNothing|FleetOutlastsKillsAndWipes|.*Are(Replaced|Upgraded)UnderLoad)$$
 
 # The modules below the main one, each a directory with a go.mod.
 NESTED = $(patsubst ./%/go.mod,%,$(sort $(shell find . -mindepth 2 -name go.mod ! -path './bin/*' ! -path './.*')))
@@ -158,7 +158,7 @@ full-rest:
 
 # Two at a time, because most of them wait for other programs.
 nested: need-programs
-	printf '%s\n' $(NESTED) | $(FULL) xargs -P 2 -I DIR $(GO) test -C DIR -count=1 -timeout 8m ./...
+	printf '%s\n' $(NESTED) | $(FULL) xargs -P 2 -I DIR $(GO) test -C DIR -count=1 -timeout 8m -skip '$(LARGER_ELSEWHERE)' ./...
 
 explore:
 	$(ONE_TEST) TestExploration ./internal/driver -explore.states=$(STATES)
@@ -183,9 +183,9 @@ processes:
 	$(ONE_TEST) TestProcessesAreReplacedUnderLoad $(KVSTORE) -kill-for 15s
 	$(LINCHECK) -html "$(CURDIR)/bin/processes" "$(CURDIR)/bin/processes"
 
-# Hosts of the store on Pebble are killed while replicas move.
-pebble-kills:
-	cd examples/pebble_store && bash "$(CURDIR)/.ci/one-test" TestKillsDuringMovesLoseNothing . -kill-for $(KILLMINUTES)m -timeout $$(($(KILLMINUTES) + 10))m
+# Hosts of the ledger are killed, frozen, wiped, added and retired. The test has each of its faults once, however short the time.
+fleet-kills:
+	cd examples/ledger && bash "$(CURDIR)/.ci/one-test" TestFleetOutlastsKillsAndWipes . -kill-for $(KILLMINUTES)m -timeout $$(($(KILLMINUTES) + 10))m
 
 # Two data members and a witness are killed and wiped. The test has each of its faults once, however short the time.
 witness-kills:

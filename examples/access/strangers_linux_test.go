@@ -33,7 +33,7 @@ var examples = []struct {
 	name   string
 	ports  int
 	member raft.NodeID
-}{{"kv_store", 6, "a"}, {"sharded_kv", 8, "host1"}, {"three_node_cluster", 4, "node1"}, {"many_groups", 3, "host1"}, {"pebble_store", 4, "host1"}}
+}{{"kv_store", 6, "a"}, {"sharded_kv", 8, "host1"}, {"three_node_cluster", 4, "node1"}, {"many_groups", 3, "host1"}}
 
 // The examples and this test share a network namespace, and the stranger has another.
 func TestExamplesRefuseStrangers(t *testing.T) {

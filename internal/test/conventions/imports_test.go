@@ -97,9 +97,9 @@ func TestImportsFollowTheTable(t *testing.T) {
 // Users may combine a public nested module with a later version of this one, whose internal packages differ.
 // They copy an example into their own module.
 func TestPublicModuleImportsNothingInternal(t *testing.T) {
-	for _, s := range sources(t, "fromhashicorp", "examples/pebble_store") {
+	for _, s := range sources(t, "fromhashicorp", "fleet", "examples/ledger") {
 		for _, imported := range s.imports() {
-			assert.NotContains(t, imported, "/internal/", s.name)
+			assert.NotContains(t, imported, modulePath+"/internal/", s.name)
 		}
 	}
 }

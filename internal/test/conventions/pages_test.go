@@ -50,12 +50,17 @@ func TestShownCodeRuns(t *testing.T) {
 	}
 }
 
-// README.md shows a whole program, to be pasted into a file.
-func TestReadmeShowsAProgram(t *testing.T) {
-	block := goBlock.FindStringSubmatch(read(t, "README.md"))
-	require.NotNil(t, block)
-	require.Equal(t, read(t, "examples/counter/main.go"), block[1])
-	require.Less(t, strings.Count(block[1], "\n"), 50, "lines")
+// These pages show a whole program, to be pasted into a file.
+func TestPagesShowWholePrograms(t *testing.T) {
+	for _, c := range []struct {
+		page, program string
+		lines         int
+	}{{"README.md", "examples/counter/main.go", 50}, {"docs/guide/fleet.md", "examples/ledger/main.go", 120}} {
+		block := goBlock.FindStringSubmatch(read(t, c.page))
+		require.NotNil(t, block, c.page)
+		require.Equal(t, read(t, c.program), block[1])
+		require.Less(t, strings.Count(block[1], "\n"), c.lines, "lines of %s", c.program)
+	}
 }
 
 // checkShown checks that code is part of the examples, at any indentation.
@@ -104,8 +109,8 @@ func TestSettingsAndErrorsAreExplained(t *testing.T) {
 	for _, row := range regexp.MustCompile("(?m)^\\| `(\\w+)` \\|").FindAllStringSubmatch(settings, -1) {
 		assert.True(t, known[row[1]], "docs/reference/settings.md explains %s, which is no setting", row[1])
 	}
-	for _, s := range sources(t, "fromhashicorp") {
-		for _, match := range regexp.MustCompile(`(?m)^var (Err\w+)`).FindAllStringSubmatch(read(t, s.name), -1) {
+	for _, s := range sources(t, "fromhashicorp", "fleet") {
+		for _, match := range regexp.MustCompile(`(?m)^(?:var |\t)(Err\w+)`).FindAllStringSubmatch(read(t, s.name), -1) {
 			known[match[1]] = true
 		}
 	}
@@ -114,7 +119,7 @@ func TestSettingsAndErrorsAreExplained(t *testing.T) {
 		if name == "docs/guide/from-hashicorp.md" { // the left columns are about another library
 			page = regexp.MustCompile(`(?m)^\|[^|]*\|`).ReplaceAllString(page, "")
 		}
-		page = strings.ReplaceAll(page, "fs.ErrNotExist", "") // of the standard library
+		page = strings.NewReplacer("fs.ErrNotExist", "", "http.ErrServerClosed", "").Replace(page) // of the standard library
 		for _, err := range regexp.MustCompile(`\bErr[A-Z]\w+`).FindAllString(page, -1) {
 			assert.True(t, known[err], "%s names the error %s, which does not exist", name, err)
 		}

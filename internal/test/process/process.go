@@ -1,7 +1,7 @@
 // Package process builds, starts and harms the real processes of tests.
 //
 // No process outlives its test. On Unix that includes its descendants, and also holds if the test binary is killed.
-// The modules fromhashicorp and pebble_store import nothing internal, so they start their processes themselves.
+// The modules fromhashicorp and ledger import nothing internal, so they start their processes themselves.
 package process
 
 import (
