@@ -26,7 +26,7 @@ The handler needs AllowDelete.`,
 	{
 		names: []string{"pause"}, online: true, scope: wholeFleet, run: inFleet((*fleet).pause),
 		summary: "keep the planner from moving replicas",
-		details: `Shards go on serving. No dead host is replaced until "resume", also after restarts.`,
+		details: `Shards go on serving. No dead host is replaced and none is retired until "resume", also after restarts.`,
 		example: "pause",
 	},
 	{

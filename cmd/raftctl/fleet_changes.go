@@ -145,7 +145,7 @@ func (f *fleet) persist(ctx context.Context, requests ...request) error {
 
 // whileGettingOn repeats a change until a whole attempt has left the work as it was. One move of a large replica may take longer.
 func (f *fleet) whileGettingOn(ctx context.Context, change func() error) error {
-	left, changedAt := workOf(f.status), time.Now()
+	left, changedAt, hadPlanner := workOf(f.status), time.Now(), f.status.Planner != ""
 	for earlier := error(nil); ; {
 		err := change()
 		if earlier != nil && isUnavailable(err) { // that this attempt has changed nothing says nothing of the last
@@ -157,13 +157,15 @@ func (f *fleet) whileGettingOn(ctx context.Context, change func() error) error {
 		earlier = err
 		s, _ := f.look(ctx) // without an answer there is no planner
 		switch now := workOf(s); {
-		case s.Planner == "":
+		case s.Planner == "" && !hadPlanner:
 			return err
+		case s.Planner == "": // it changes when its host retires
 		case now != left:
 			left, changedAt = now, time.Now()
 		case now.replicas == 0 || s.MoveCount == 0 || s.Paused || time.Since(changedAt) >= defaultWait:
 			return err
 		}
+		hadPlanner = s.Planner != ""
 	}
 }
 

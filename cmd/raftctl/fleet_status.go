@@ -80,7 +80,7 @@ func fleetHostRows(s admin.FleetStatus) []row {
 		if h.SilentFor > 0 {
 			state += fmt.Sprintf(" (no answer for %v)", h.SilentFor.Round(time.Second))
 		}
-		rows = append(rows, append(withCounts(s, row{h.ID, h.Address, h.Zone, state, h.Votes}, h.Replicas, h.Leaders), h.Trouble))
+		rows = append(rows, append(withCounts(s, row{h.ID, h.Address, h.Zone, state}, h.Votes, h.Replicas, h.Leaders), h.Trouble))
 	}
 	return rows
 }

@@ -72,7 +72,7 @@ func TestTablesAndThePlannerOfAFleet(t *testing.T) {
 func TestFleetIsReachedThroughAnyHostThatCan(t *testing.T) {
 	withFleet(t, func(t *testing.T, s *shell, f *fakeFleet) {
 		s.serve(f.handler("b", cutOff{}))
-		s.run("fleet -addr pipe:2/raft", exitUnhealthy, `(?s)b +- +- +unknown +false +- .*No planner answers.*no leader`)
+		s.run("fleet -addr pipe:2/raft", exitUnhealthy, `(?s)b +- +- +unknown +- +- .*No planner answers.*no leader`)
 		working := f.handler("c", f)
 		s.serve(func(w http.ResponseWriter, r *http.Request) {
 			if r.Method == http.MethodGet {
@@ -125,7 +125,13 @@ func TestRetireOnAFleetWaitsWhileMovesAreMade(t *testing.T) {
 		began := time.Now()
 		f.intercept(func(ctx context.Context, call string) error { // each move takes many times -timeout
 			left := 3 - int(time.Since(began)/(5*time.Minute))
-			f.set(func() { f.status.Hosts[2].Replicas = left })
+			f.set(func() {
+				f.status.Planner = "a"
+				if f.status.Hosts[2].Replicas == 3 && left == 2 { // an election
+					f.status.Planner = ""
+				}
+				f.status.Hosts[2].Replicas = left
+			})
 			if left > 0 {
 				return stall(ctx, call)
 			}
