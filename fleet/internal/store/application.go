@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 
+	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
 )
 
@@ -47,9 +49,19 @@ func (m *Machine) Query(ctx context.Context, table string, query []byte) (Reply,
 	if m.Header().IsClosed {
 		return Reply{Code: Closed}, nil
 	}
-	snapshot := m.db.NewSnapshot()
-	defer snapshot.Close()
-	return m.store.call("Query", m.store.options.Query, &Tx{ctx: ctx, reader: snapshot, group: m.group, table: table}, query, maxAnswerBytes)
+	lower, upper := groupRange(m.group)
+	keys, err := m.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
+	if err != nil {
+		return Reply{}, err
+	}
+	defer keys.Close()
+	tx := &Tx{ctx: ctx, reader: moment{keys}, group: m.group, table: table}
+	reply := Reply{Code: Refused, Text: "Query has called runtime.Goexit"}
+	var running sync.WaitGroup // which would end the caller's goroutine
+	running.Go(func() { reply, err = m.store.call("Query", m.store.options.Query, tx, clone(query), maxAnswerBytes) })
+	running.Wait()
+	reply.Data = append([]byte(nil), reply.Data...) // as if it came from another host
+	return reply, cmp.Or(err, tx.failure)
 }
 
 // run has the application execute a command, and adds its effects to the batch unless it fails.

@@ -24,11 +24,12 @@ type database struct {
 	dir       string
 	volume    *volume
 	isDamaged atomic.Bool
+	loss      error        // why dir cannot be opened; DB is then an empty one in memory
 	written   atomic.Int64 // bytes in all batches so far
 
 	wanted  chan struct{} // holds one token while a flush is wanted
 	closing chan struct{}
-	flusher sync.WaitGroup
+	tasks   sync.WaitGroup
 
 	mu      sync.Mutex    // guards what follows
 	durable int64         // how much of written is on the disk
@@ -38,27 +39,24 @@ type database struct {
 func openDatabase(dir string, v *volume, log *zap.Logger) (*database, error) {
 	d := &database{dir: dir, volume: v, wanted: make(chan struct{}, 1), closing: make(chan struct{}), flushed: make(chan struct{})}
 	options := &pebble.Options{
-		FS: v, Logger: pebbleLogger{v}, FormatMajorVersion: pebble.FormatColumnarBlocks, DisableWAL: true,
-		CacheSize: 256 << 20, MemTableSize: 2 * flushBytes,
+		FS: v, Logger: pebbleLogger{v}, DisableWAL: true,
+		FormatMajorVersion: pebble.FormatTableFormatV6, // the first in which the footer of a table has a checksum
+		CacheSize:          256 << 20, MemTableSize: 2 * flushBytes,
 		// Nothing ends a wait inside Pebble, so writers wait in commit instead.
 		MemTableStopWritesThreshold: 1 << 20, L0StopWritesThreshold: 1 << 20,
 		EventListener: &pebble.EventListener{
 			BackgroundError: func(error) {}, // the volume or DataCorruption has seen it
 			DataCorruption: func(info pebble.DataCorruptionInfo) {
-				if !d.isDamaged.Swap(true) {
-					log.Error("replace all replicas of the database", zap.String("because", info.Path+" is damaged"), zap.String("cause", info.Details.Error()))
-				}
+				d.reportDamage(log, info.Details)
+				v.pause(readPause)
 			},
 		},
 	}
 	options.Levels[0].FilterPolicy = bloom.FilterPolicy(10) // most lookups of a request's id find nothing
-	v.countOpening(1)
-	defer v.countOpening(-1)
-	var err error
-	if d.DB, err = pebble.Open(dir, options); err != nil {
+	if err := d.openPebble(options, log); err != nil {
 		return nil, err
 	}
-	d.flusher.Go(d.flushOnDemand)
+	d.tasks.Go(d.flushOnDemand)
 	return d, nil
 }
 
@@ -80,7 +78,7 @@ func (d *database) commit(batch *pebble.Batch) (position int64, err error) {
 		}
 	}
 	size := batch.Len()
-	if err := cmp.Or(d.volume.err(), batch.Commit(pebble.NoSync)); err != nil {
+	if err := cmp.Or(batch.Commit(pebble.NoSync), d.volume.err()); err != nil {
 		return 0, err
 	}
 	if position = d.written.Add(int64(size)); (position-int64(size))/flushBytes != position/flushBytes {
@@ -179,6 +177,6 @@ func (d *database) flushOnDemand() {
 // close drops what is not durable.
 func (d *database) close() error {
 	close(d.closing)
-	d.flusher.Wait()
+	d.tasks.Wait()
 	return d.Close()
 }

@@ -54,7 +54,7 @@ func decodeHeader(data []byte) (h Header, err error) {
 }
 
 // readHeader returns the zero header if the group has none.
-func readHeader(r pebble.Reader, group raft.GroupID) (Header, error) {
+func readHeader(r reader, group raft.GroupID) (Header, error) {
 	data, err := lookUp(r, makeKey(group, kindHeader, nil))
 	if data == nil {
 		return Header{}, err

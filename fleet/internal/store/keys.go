@@ -2,8 +2,10 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
+	"io"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -43,8 +45,29 @@ func clearGroup(batch *pebble.Batch, group raft.GroupID) error {
 	return batch.DeleteRange(lower, upper, nil)
 }
 
+// reader is a database, a batch, a snapshot or a moment.
+type reader interface {
+	Get(key []byte) ([]byte, io.Closer, error)
+	NewIter(*pebble.IterOptions) (*pebble.Iterator, error)
+}
+
+// moment is the database as an iterator sees it. Closing a snapshot instead would wait while the manifest waits for space.
+type moment struct{ keys *pebble.Iterator }
+
+func (m moment) Get(key []byte) ([]byte, io.Closer, error) {
+	if !m.keys.SeekPrefixGE(key) { // the prefix is the whole key
+		return nil, nil, cmp.Or(m.keys.Error(), pebble.ErrNotFound)
+	}
+	value, err := m.keys.ValueAndErr()
+	return value, io.NopCloser(nil), err
+}
+
+func (m moment) NewIter(options *pebble.IterOptions) (*pebble.Iterator, error) {
+	return m.keys.Clone(pebble.CloneOptions{IterOptions: options})
+}
+
 // lookUp returns a copy of a value, which is nil only if the key is missing.
-func lookUp(r pebble.Reader, key []byte) ([]byte, error) {
+func lookUp(r reader, key []byte) ([]byte, error) {
 	lent, closer, err := r.Get(key)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return nil, nil
@@ -61,7 +84,7 @@ func clone(b []byte) []byte { return append([]byte{}, b...) }
 var errEnough = errors.New("enough")
 
 // scan calls visit for each key in [lower, upper). The arguments of visit are valid only during the call.
-func scan(r pebble.Reader, lower, upper []byte, visit func(key, value []byte) error) (err error) {
+func scan(r reader, lower, upper []byte, visit func(key, value []byte) error) (err error) {
 	if bytes.Compare(lower, upper) >= 0 {
 		return nil
 	}
@@ -85,6 +108,6 @@ func scan(r pebble.Reader, lower, upper []byte, visit func(key, value []byte) er
 }
 
 // scanKind is scan for the keys of one kind, from one on. visit gets them without their prefix.
-func scanKind(r pebble.Reader, group raft.GroupID, kind byte, from []byte, visit func(rest, value []byte) error) error {
+func scanKind(r reader, group raft.GroupID, kind byte, from []byte, visit func(rest, value []byte) error) error {
 	return scan(r, makeKey(group, kind, from), makeKey(group, kind+1, nil), func(key, value []byte) error { return visit(key[prefixBytes:], value) })
 }

@@ -41,19 +41,32 @@ type applier struct {
 	group  raft.GroupID
 }
 
-// ApplyTransaction stores the effects of the commands and the last index in one atomic batch.
+// ApplyTransaction stores the effects of the commands and the last index in one atomic batch. Small commands can write a
+// lot, so it may take several. After an error a node stops, and its next start goes on from the stored index.
 func (m *Machine) ApplyTransaction(commands []raft.Command, results []raft.ApplyResult) error {
+	for len(commands) > 0 {
+		count, err := m.applyBatch(commands, results)
+		if err != nil {
+			return err
+		}
+		commands, results = commands[count:], results[count:]
+	}
+	return nil
+}
+
+// applyBatch applies the first commands, and returns how many.
+func (m *Machine) applyBatch(commands []raft.Command, results []raft.ApplyResult) (count int, err error) {
 	batch := m.db.NewIndexedBatch() // a command reads what the earlier ones have written
 	defer batch.Close()
 	a := &applier{Header: *m.Header(), store: m.store, limits: &m.store.options.Limits, batch: batch, group: m.group}
-	for i, command := range commands {
-		reply, err := a.apply(command)
+	for ; count < len(commands) && batch.Len() < flushBytes; count++ {
+		reply, err := a.apply(commands[count])
 		if err != nil {
-			return err // the database has failed, so the replica stops
+			return 0, err // the database has failed, so the replica stops
 		}
-		results[i].Response = reply.AppendTo(nil)
+		results[count].Response = reply.AppendTo(nil)
 	}
-	return m.commit(batch, a.Header)
+	return count, m.commit(batch, a.Header)
 }
 
 // commit stores a batch together with the header that describes the state after it.

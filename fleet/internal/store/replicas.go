@@ -16,8 +16,8 @@ import (
 
 // replica is what the store knows of one.
 type replica struct {
-	db       *database
-	machine  *Machine // nil if it is not open
+	db       *database // nil while that is being found
+	machine  *Machine  // nil if it is not open
 	isMarked bool
 	isBusy   bool // it is being opened or deleted
 }
@@ -36,14 +36,17 @@ func (s *Store) change(group raft.GroupID, f func(*replica) error) error {
 	s.mu.Lock()
 	r := s.replicas[group]
 	if r == nil {
-		r = &replica{db: s.find(group)}
+		r = new(replica)
 		s.replicas[group] = r
 	}
-	wasBusy, changed := r.isBusy, *r
+	wasBusy, changed, databases, knowsAll := r.isBusy, *r, s.databases, s.knowsAll
 	r.isBusy = true
 	s.mu.Unlock()
 	if wasBusy {
 		return fmt.Errorf("%w: the replica of group %d is being opened or deleted", raft.ErrChangeInProgress, group)
+	}
+	if changed.db == nil {
+		changed.db = find(databases, group, !knowsAll)
 	}
 	err := f(&changed)
 	s.mu.Lock()
@@ -54,14 +57,15 @@ func (s *Store) change(group raft.GroupID, f func(*replica) error) error {
 	return err
 }
 
-// find returns the database that has or may have the state of a group, or else the newest. mu is held.
-func (s *Store) find(group raft.GroupID) *database {
-	for _, d := range slices.Backward(s.databases) {
-		if h, err := readHeader(d, group); err != nil || h.Applied > 0 {
+// find returns the database that has or may have the state of a group, or else the newest. What damage hides counts only
+// for a replica with a log, because a new one would otherwise have to wait until that database is gone.
+func find(databases []*database, group raft.GroupID, mayHaveLog bool) *database {
+	for _, d := range slices.Backward(databases) {
+		if h, err := readHeader(d, group); h.Applied > 0 || err != nil && (mayHaveLog || !d.isDamaged.Load()) {
 			return d
 		}
 	}
-	return s.newest()
+	return databases[len(databases)-1]
 }
 
 // OpenMachine is raft.HostConfig.Open.
@@ -176,5 +180,5 @@ func (s *Store) IsInDamaged(group raft.GroupID) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	r := s.replicas[group]
-	return r != nil && r.db.isDamaged.Load()
+	return r != nil && r.db != nil && r.db.isDamaged.Load()
 }

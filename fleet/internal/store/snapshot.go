@@ -22,6 +22,7 @@ const chunkBytes = 1 << 20
 
 // view is the state of a shard at one moment.
 type view struct {
+	db       *database
 	snapshot *pebble.Snapshot
 	header   *Header
 	group    raft.GroupID
@@ -29,7 +30,7 @@ type view struct {
 
 // CaptureSnapshot copies nothing. Pebble keeps the old values until the view is closed.
 func (m *Machine) CaptureSnapshot() (raft.SnapshotView, error) {
-	return view{m.db.NewSnapshot(), m.Header(), m.group}, nil
+	return view{m.db, m.db.NewSnapshot(), m.Header(), m.group}, nil
 }
 
 // WriteTo writes the header first, because the index is a part of the state.
@@ -50,31 +51,32 @@ func (v view) WriteTo(ctx context.Context, w io.Writer) error {
 	return out.Flush()
 }
 
-// Close lets Pebble drop the old values.
-func (v view) Close() error { return v.snapshot.Close() }
+// Close lets Pebble drop the old values. That waits while the manifest waits for space.
+func (v view) Close() error {
+	v.db.tasks.Go(func() { _ = v.snapshot.Close() })
+	return nil
+}
 
 // RestoreFrom marks the state as partial with its first batch, and stores the header with its last. A crash loses only
 // the newest batches, so a partial state always has that mark.
 func (m *Machine) RestoreFrom(ctx context.Context, r io.Reader) error {
-	partial := Header{Counts: Counts{Applied: raft.PartialState}}
-	store := func(h Header, fill func(*pebble.Batch) error) error {
+	isCleared := false // not before a part of the snapshot has proved readable
+	store := func(h Header, chunk []byte) (err error) {
 		batch := m.db.NewBatch()
 		defer batch.Close()
-		if err := fill(batch); err != nil {
+		if !isCleared {
+			err, isCleared = m.clear(batch), true
+		}
+		if err := cmp.Or(err, setRecords(batch, m.group, chunk)); err != nil {
 			return err
 		}
 		return m.commit(batch, h)
 	}
-	if err := store(partial, m.clear); err != nil {
-		return err
-	}
-	h, err := ReadSnapshot(ctx, r, func(chunk []byte) error {
-		return store(partial, func(batch *pebble.Batch) error { return setRecords(batch, m.group, chunk) })
-	})
+	h, err := ReadSnapshot(ctx, r, func(chunk []byte) error { return store(Header{Counts: Counts{Applied: raft.PartialState}}, chunk) })
 	if err != nil {
 		return err
 	}
-	return store(h, func(*pebble.Batch) error { return nil })
+	return store(h, nil)
 }
 
 // clear adds the deletion of the state to a batch. An empty one needs none, which would slow reads until the next flush.

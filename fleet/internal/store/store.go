@@ -2,6 +2,7 @@
 //
 //   - store.go: opening and closing, and which database has which shard. replicas.go: the life of a replica's state.
 //   - database.go: one Pebble directory, and its flushes. volume.go: what happens when its writes fail.
+//   - damage.go: how much of a damaged directory is opened.
 //   - machine.go: the state machine of a shard. header.go, keys.go, command.go, reply.go: its formats.
 //   - requests.go: why a request runs once. application.go, tx.go: Apply and Query. events.go: what waits for Deliver.
 //   - snapshot.go: the state as a stream. load.go: how a restore fills a shard.
@@ -20,7 +21,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
 
@@ -67,6 +67,7 @@ type Store struct {
 	databases []*database  // the oldest first
 	last      int          // the number of the newest
 	replicas  map[raft.GroupID]*replica
+	knowsAll  bool // replicas has every group of which the host has a log
 }
 
 // Open opens or creates the store in dir, whose parent must exist.
@@ -74,11 +75,9 @@ func Open(dir string, options Options) (_ *Store, err error) {
 	s := &Store{options: options, dir: dir, volume: newVolume(options.FS), replicas: map[raft.GroupID]*replica{}}
 	s.Interrupt = sync.OnceFunc(func() { close(s.volume.impatient) })
 	if err := s.openAll(); err != nil {
-		if pebble.IsCorruptionError(err) {
-			err = fmt.Errorf("%w: %w; if the other hosts run, remove that directory, and they send its shards again", raft.ErrCorrupt, err)
-		}
 		return nil, errors.Join(fmt.Errorf("fleet: cannot open the database in %s: %w", dir, classify(err)), s.Close())
 	}
+	s.volume.isPatient.Store(true)
 	s.measure()
 	return s, nil
 }
@@ -113,12 +112,14 @@ func (s *Store) openAll() error {
 	return s.volume.err()
 }
 
-// addDatabase opens a database that takes the place of the newest one. mu is held.
+// addDatabase opens a database that takes the place of the newest one.
 func (s *Store) addDatabase(n int) error {
 	d, err := openDatabase(s.path(strconv.Itoa(n)), s.volume, s.options.Logger)
 	if err != nil {
 		return err
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	for _, older := range s.databases {
 		older.isDamaged.Store(true)
 	}
@@ -156,6 +157,9 @@ func (s *Store) measure() {
 	for _, d := range s.databases {
 		room -= d.unflushed()
 	}
+	if room < 0 { // only a flush shows how much the newest batches take, and lets deletions free space
+		s.newest().wantFlush()
+	}
 	s.room.Store(room)
 }
 
@@ -190,28 +194,39 @@ func (s *Store) Tend(held func() []raft.GroupID) error {
 	return errors.Join(s.tidyReplicas(held), s.replaceDamaged(held()))
 }
 
-// replaceDamaged begins a database in place of a damaged one, and removes that once no replica needs it.
-func (s *Store) replaceDamaged(held []raft.GroupID) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+// replaceDamaged begins a database in place of a damaged one, and removes that once no replica needs it. Only it changes
+// the list of databases, so it holds mu for no wait.
+func (s *Store) replaceDamaged(held []raft.GroupID) (err error) {
 	if s.newest().isDamaged.Load() {
-		if err := s.addDatabase(s.last + 1); err != nil {
-			return err
+		if err = s.Full(); err == nil {
+			err = s.addDatabase(s.last + 1)
 		}
 	}
+	oldest := s.takeUnneeded(held)
+	if oldest == nil {
+		return err
+	}
+	_ = oldest.close() // nothing of it is needed
+	s.options.Logger.Info("remove the damaged database", zap.String("because", "its replicas are replaced"))
+	return errors.Join(s.options.FS.Rename(oldest.dir, s.path(trashName)), s.syncDir(s.dir), s.options.FS.RemoveAll(s.path(trashName)))
+}
+
+// takeUnneeded takes the oldest database off the list if that is damaged and has no replica, or returns nil.
+func (s *Store) takeUnneeded(held []raft.GroupID) *database {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.knowsAll = s.knowsAll || !slices.ContainsFunc(held, func(group raft.GroupID) bool { return s.replicas[group] == nil })
 	oldest := s.databases[0]
-	if len(s.databases) == 1 || slices.ContainsFunc(held, func(group raft.GroupID) bool { return s.replicas[group] == nil }) {
-		return nil // a replica that is being opened may have its state there
+	if len(s.databases) == 1 || !s.knowsAll {
+		return nil
 	}
 	for _, r := range s.replicas {
-		if r.db == oldest {
+		if r.db == oldest || r.db == nil {
 			return nil
 		}
 	}
 	s.databases = s.databases[1:]
-	_ = oldest.close() // nothing of it is needed
-	s.options.Logger.Info("remove the damaged database", zap.String("because", "its replicas are replaced"))
-	return errors.Join(s.options.FS.Rename(oldest.dir, s.path(trashName)), s.syncDir(s.dir), s.options.FS.RemoveAll(s.path(trashName)))
+	return oldest
 }
 
 // Fail makes the store behave as if its process had crashed.

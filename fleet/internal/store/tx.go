@@ -9,8 +9,6 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"github.com/raft/raft"
 )
 
@@ -28,7 +26,7 @@ const (
 // Tx is what Apply or Query sees of a shard. It collects the writes, so that an error can discard them.
 type Tx struct {
 	ctx    context.Context
-	reader pebble.Reader // nil once the function has returned
+	reader reader // nil once the function has returned
 	group  raft.GroupID
 	table  string
 

@@ -5,30 +5,35 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/raft/raft"
 )
 
-// retryPause is the time between two attempts at a write that the volume refuses.
-const retryPause = time.Second
+const (
+	retryPause = time.Second            // between two attempts at a write that has found no space
+	readPause  = 100 * time.Millisecond // after a failed read, which Pebble may repeat at once
+)
 
 // compaction is the category of the files that Pebble's compactions write.
 const compaction vfs.DiskWriteCategory = "pebble-compaction"
 
-// volume is the file system as Pebble sees it. Pebble repeats a failed flush or compaction without a pause, and cannot go
-// on after a failed write of its manifest. So here a new table waits after a refusal, and any other write waits for space.
+// volume is the file system as Pebble sees it. Pebble repeats a failed flush or compaction without a pause, and may hang or
+// panic after any other failed write. So a table that finds no space is given up, and the next one waits. Any other write
+// waits for space. All else makes the volume fail, and then such writes are dropped, as after a crash.
 type volume struct {
 	vfs.FS
+	isPatient atomic.Bool   // the store is open, so writes may wait
 	impatient chan struct{} // closed once nothing may wait for space any more
 	failed    chan struct{} // closed once failure is set
 
 	mu       sync.Mutex    // guards what follows
-	failure  error         // from then on no file changes, as after a crash
-	opening  int           // databases that are being opened, which do not wait
+	failure  error         // from then on no file changes
 	refusals [2]refusal    // of flushes, and of compactions
 	refused  chan struct{} // closed and replaced at each refusal of a flush
 }
@@ -60,12 +65,6 @@ func (v *volume) err() error {
 	}
 }
 
-func (v *volume) countOpening(change int) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.opening += change
-}
-
 // trouble returns a refusal that is so recent that it probably lasts, and the channel that tells of the next for a flush.
 func (v *volume) trouble() (next <-chan struct{}, err error) {
 	v.mu.Lock()
@@ -85,27 +84,13 @@ func (v *volume) refusalOf(category vfs.DiskWriteCategory) *refusal {
 	return &v.refusals[0]
 }
 
-// do makes one change of a file, and records a refusal.
-func (v *volume) do(awaitsSpace bool, category vfs.DiskWriteCategory, change func() error) error {
-	for {
-		err := v.err()
-		if err == nil {
-			err = change()
-		}
-		if err == nil {
-			return nil
-		}
-		v.mu.Lock()
-		*v.refusalOf(category) = refusal{err, time.Now()}
-		if category != compaction {
-			close(v.refused)
-			v.refused = make(chan struct{})
-		}
-		mayWait := awaitsSpace && v.opening == 0
-		v.mu.Unlock()
-		if !mayWait || !isFull(err) || !v.pause(retryPause) {
-			return err
-		}
+func (v *volume) noteRefusal(category vfs.DiskWriteCategory, err error) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	*v.refusalOf(category) = refusal{err, time.Now()}
+	if category != compaction {
+		close(v.refused)
+		v.refused = make(chan struct{})
 	}
 }
 
@@ -132,25 +117,49 @@ func classify(err error) error {
 }
 
 func (v *volume) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
-	v.mu.Lock()
-	last := *v.refusalOf(category)
-	v.mu.Unlock()
-	if wait := retryPause - time.Since(last.at); wait > 0 && isTable(name) {
-		v.pause(wait)
+	f := &file{volume: v, category: category, isTable: isTable(name)}
+	if f.isTable {
+		v.mu.Lock()
+		last := *v.refusalOf(category)
+		v.mu.Unlock()
+		<-time.After(retryPause - time.Since(last.at)) // also during a stop, because Pebble goes on until it is closed
 	}
-	f := &file{volume: v, category: category, awaitsSpace: !isTable(name)} // a table that is given up frees its space
-	err := v.do(f.awaitsSpace, category, func() (err error) {
-		f.File, err = v.FS.Create(name, category)
+	err := f.do(true, func() error {
+		created, err := v.FS.Create(name, category)
+		if err == nil {
+			f.File = created
+		}
 		return err
 	})
 	if err != nil {
 		return nil, err
+	} else if f.File == nil {
+		return vfs.NewMem().Create("dropped", category)
 	}
 	return f, nil
 }
 
+func (v *volume) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
+	f, err := v.FS.Open(name, options...)
+	if !isTable(name) {
+		return f, err
+	} else if err != nil {
+		v.pause(readPause)
+		return nil, err
+	}
+	return table{f}, nil
+}
+
+func (v *volume) OpenDir(name string) (vfs.File, error) {
+	dir, err := v.FS.OpenDir(name)
+	if err != nil {
+		return nil, err
+	}
+	return &file{File: dir, volume: v}, nil
+}
+
 func (v *volume) Rename(from, to string) error {
-	return v.do(true, vfs.WriteCategoryUnspecified, func() error { return v.FS.Rename(from, to) })
+	return (&file{volume: v}).do(true, func() error { return v.FS.Rename(from, to) })
 }
 
 func (v *volume) Remove(name string) error {
@@ -162,24 +171,75 @@ func (v *volume) Remove(name string) error {
 
 func (v *volume) Unwrap() vfs.FS { return v.FS }
 
-// file is one that is being written.
-type file struct {
-	vfs.File
-	volume      *volume
-	awaitsSpace bool
-	category    vfs.DiskWriteCategory
+// table is one that is being read.
+type table struct{ vfs.File }
+
+// ReadAt has Pebble report a bad sector like a flipped bit.
+func (t table) ReadAt(p []byte, offset int64) (int, error) {
+	n, err := t.File.ReadAt(p, offset)
+	if err != nil && n < len(p) {
+		err = fmt.Errorf("%w: %w", pebble.ErrCorruption, err)
+	}
+	return n, err
 }
 
-func (f *file) Write(p []byte) (written int, err error) {
-	err = f.volume.do(f.awaitsSpace, f.category, func() error {
+// file is one that is being written, or a directory.
+type file struct {
+	vfs.File
+	volume   *volume
+	isTable  bool
+	category vfs.DiskWriteCategory
+}
+
+// do makes one change. It returns an error only for a table.
+func (f *file) do(mayRepeat bool, change func() error) error {
+	for v := f.volume; ; {
+		err := v.err()
+		if err == nil {
+			if err = change(); err == nil {
+				return nil
+			}
+		}
+		v.noteRefusal(f.category, err)
+		switch isPassing := isFull(err) && v.err() == nil; {
+		case isPassing && f.isTable:
+			return err
+		case isPassing && mayRepeat && v.isPatient.Load() && v.pause(retryPause):
+			continue
+		}
+		v.fail(fmt.Errorf("fleet: the database cannot write: %w", classify(err)))
+		if f.isTable {
+			return err
+		}
+		return nil
+	}
+}
+
+func (f *file) Write(p []byte) (int, error) {
+	written := 0
+	err := f.do(true, func() error {
 		n, err := f.File.Write(p[written:])
 		written += max(0, n)
 		return err
 	})
-	return written, err
+	if err != nil {
+		return written, err
+	}
+	return len(p), nil
 }
+
+// Preallocate takes no space for Pebble's write-ahead log, which stays empty.
+func (f *file) Preallocate(int64, int64) error { return nil }
 
 // A sync is never repeated, because a second one may succeed although the data is lost.
 
-func (f *file) Sync() error     { return f.volume.do(false, f.category, f.File.Sync) }
-func (f *file) SyncData() error { return f.volume.do(false, f.category, f.File.SyncData) }
+func (f *file) Sync() error     { return f.do(false, f.File.Sync) }
+func (f *file) SyncData() error { return f.do(false, f.File.SyncData) }
+
+func (f *file) SyncTo(length int64) (isFullSync bool, err error) {
+	err = f.do(false, func() (err error) {
+		isFullSync, err = f.File.SyncTo(length)
+		return err
+	})
+	return isFullSync, err
+}
