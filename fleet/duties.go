@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -14,7 +15,7 @@ import (
 
 // What each host does by itself.
 
-const parallelDuties = 128
+const parallelDuties = 32
 
 // duties are what the catalog asks of one host.
 type duties struct {
@@ -83,13 +84,22 @@ func (f *Fleet) perform(state *catalog.State, d duties) {
 		}
 		return f.ctx.Err()
 	}
+	slices.SortFunc(d.found, func(a, b catalog.Shard) int { return cmp.Compare(a.Group, b.Group) }) // as on the other founders
 	_ = each(d.found, parallelDuties, func(shard catalog.Shard) error {
 		peers := map[raft.NodeID]string{}
 		for _, id := range shard.Hosts {
 			peers[id] = state.Hosts[id].Address
 		}
+		if now, _ := f.catalog.State(); now.IsDeleted(shard.Group) {
+			return errors.New("the planner has begun other attempts")
+		}
 		return attempt("cannot found a shard", shard.Group, func(ctx context.Context) error {
-			_, err := f.host.Create(ctx, shard.Group, peers)
+			node, err := f.host.Create(ctx, shard.Group, peers)
+			if err == nil { // thousands of foundings at once would make each other time out
+				ctx, cancel := context.WithTimeout(ctx, f.timeouts(8))
+				defer cancel()
+				_, _ = node.WaitForLeader(ctx)
+			}
 			return err
 		})
 	})
