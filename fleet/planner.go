@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,6 +24,7 @@ type planner struct {
 	rules    plan.Planner
 	surveyor surveyor
 	last     plan.Survey
+	followed *catalog.State // the last one that a command has followed
 
 	tasks        sync.WaitGroup
 	round        *round      // the last one
@@ -92,8 +94,10 @@ func (p *planner) step(ctx context.Context, state *catalog.State) (isUrgent bool
 	if len(d.Roles)+len(d.Add) > 0 && !p.isRecasting.Swap(true) {
 		p.tasks.Go(func() { p.recast(ctx, d.Roles, d.Add, survey.Leader.ConfigurationIndex) })
 	}
-	if d.Command.HasPlan() {
-		d.Command.Random = rand.Uint64()
+	// A host stores that an entry is committed only with the next one. So a command follows each change, if only an empty one.
+	// Otherwise a host that restarts without a leader would lack the last change, such as the one that lets a table serve.
+	if d.Command.HasPlan() || state != p.followed {
+		d.Command.Random, p.followed = rand.Uint64(), state
 		_, _ = p.node.Propose(ctx, d.Command.Encode()) // the next step has what has failed
 	}
 	return d.IsUrgent, cost
@@ -101,7 +105,8 @@ func (p *planner) step(ctx context.Context, state *catalog.State) (isUrgent bool
 
 // isSame compares pointers, because a report that has not changed is not sent again.
 func isSame(a, b plan.Survey) bool {
-	return a.Catalog == b.Catalog && a.Leader.ConfigurationIndex == b.Leader.ConfigurationIndex && maps.Equal(a.Reports, b.Reports)
+	return a.Catalog == b.Catalog && a.Leader.ConfigurationIndex == b.Leader.ConfigurationIndex && maps.Equal(a.Reports, b.Reports) &&
+		slices.Equal(a.Leader.OtherCluster, b.Leader.OtherCluster)
 }
 
 // recast changes the members of the catalog.

@@ -52,6 +52,10 @@ func (c *Command) HasPlan() bool {
 	return len(c.Addresses)+len(c.Attempts)+len(c.Seen)+len(c.Dropped)+len(c.Retired) > 0
 }
 
+func (c *Command) isEmpty() bool {
+	return !c.HasPlan() && len(c.Create)+len(c.Filled) == 0 && c.Drop == "" && c.Retire == "" && c.Pause == nil
+}
+
 // The refusals of commands.
 var (
 	ErrNoTable  = errors.New("no such table")
@@ -73,6 +77,9 @@ type change struct {
 
 // Apply returns the state after a command. The error is one of Errors.
 func (s *State) Apply(index raft.Index, command *Command) (*State, error) {
+	if command.isEmpty() {
+		return s, nil
+	}
 	next := &State{Fleet: s.Fleet, Version: s.Version, Paused: s.Paused, Hosts: map[raft.NodeID]Host{}, Tables: map[string]*Table{}, Ranges: slices.Clone(s.Ranges)}
 	maps.Copy(next.Hosts, s.Hosts)
 	maps.Copy(next.Tables, s.Tables)
