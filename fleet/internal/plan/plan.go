@@ -26,7 +26,7 @@ type Report struct {
 type Replica struct {
 	IsDamaged  bool   // its database is
 	HasEnded   bool   // it is closed, and has delivered its events
-	EventBytes uint64 // only on a leader
+	EventBytes uint64 // only on a leader, and on a replica that knows none
 	Table      string // only if the host's catalog lacks the group
 }
 
@@ -64,6 +64,7 @@ type Planner struct {
 	ElectionTimeout, DeadAfter time.Duration
 
 	since     map[condition]time.Duration // those of the last step, with the first step that had each
+	steppedAt time.Duration               // the time of the last step
 	foundedAt time.Duration               // when a shard was last activated
 }
 
@@ -107,6 +108,7 @@ func (p *Planner) Step(now time.Duration, survey Survey) Decision {
 	s.planRoles()
 	s.planRetirements()
 	s.describe()
+	p.steppedAt = now
 	return s.Decision
 }
 

@@ -168,6 +168,23 @@ func (s *step) survey() {
 	}
 	s.hosts = slices.SortedFunc(maps.Values(s.byID), func(a, b *host) int { return cmp.Compare(a.id, b.id) })
 	s.isStorm = 3*s.count(func(h *host) bool { return h.counts() && !h.isUp() }) > s.count((*host).counts)
+	s.excuseStorm()
+}
+
+// excuseStorm does not count the time of a storm against a host that has replicas. The hosts return from a storm one by one,
+// and the last ones would otherwise be dead as soon as the first have ended it.
+func (s *step) excuseStorm() {
+	for _, h := range s.hosts {
+		if h.isUp() || h.load == 0 {
+			continue
+		}
+		missed := s.lasted("missed", 0, h.id)
+		if s.isStorm {
+			missed = max(0, missed-(s.now-s.steppedAt))
+			s.since[condition{"missed", 0, h.id}] = s.now - missed
+		}
+		h.isDead = missed >= s.DeadAfter
+	}
 }
 
 func (s *step) surveyHost(h *host, byGroup map[raft.GroupID]*shard) {
