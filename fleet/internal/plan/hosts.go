@@ -38,8 +38,8 @@ func (s *step) planRoles() {
 		}
 		if s.byID[m.ID].Stage == catalog.Retired && m.Role == raft.Learner {
 			s.Roles = append(s.Roles, raft.MemberChange{Kind: raft.ChangeRemove, Member: m})
-		} else if m.Role != role {
-			m.Role = role
+		} else if address := s.byID[m.ID].Address; m.Role != role || m.Address != address { // all hosts find each other by these
+			m.Role, m.Address = role, address
 			s.Roles = append(s.Roles, raft.MemberChange{Kind: raft.ChangeUpdate, Member: m})
 		}
 	}
