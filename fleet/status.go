@@ -9,6 +9,7 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/admin"
+	"github.com/raft/raft/fleet/internal/catalog"
 	"github.com/raft/raft/fleet/internal/plan"
 )
 
@@ -32,6 +33,9 @@ func (f *Fleet) lastStatus(ctx context.Context, mustBeNew bool) Status {
 		}
 	}
 	state, _ := f.catalog.State()
+	if state.Hosts[f.config.Host.ID].Stage == catalog.Retired {
+		reason = "this host is retired: ask another"
+	}
 	status := plan.Outline(state)
 	status.Reason = reason
 	return status

@@ -152,6 +152,8 @@ func (s *step) judge(g *shard, t *admin.FleetTable) (trouble string) {
 // verdict returns the most urgent reason why the fleet is not settled, or "".
 func (s *step) verdict(hasUrgentWait bool) string {
 	switch {
+	case len(s.Leader.OtherCluster) > 0:
+		return fmt.Sprintf("%v have the catalog of another cluster, so there may be two fleets with one name: keep one", s.Leader.OtherCluster)
 	case hasUrgentWait:
 		return Explain(s.Status.Waits[0])
 	case s.isStorm:
