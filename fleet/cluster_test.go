@@ -46,7 +46,7 @@ type cluster struct {
 func inBubble(t *testing.T, first int, test func(t *testing.T, c *cluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{
-			t: t, dir: t.TempDir(), network: raft.NewMemoryNetwork(), peers: map[raft.NodeID]string{}, hosts: map[raft.NodeID]*Fleet{},
+			t: t, dir: quickDir(t), network: raft.NewMemoryNetwork(), peers: map[raft.NodeID]string{}, hosts: map[raft.NodeID]*Fleet{},
 			configure: func(*Config) {}, limits: store.DefaultLimits, fs: func(raft.NodeID) vfs.FS { return vfs.Default },
 		}
 		for _, id := range ids(1, first) {
@@ -55,6 +55,20 @@ func inBubble(t *testing.T, first int, test func(t *testing.T, c *cluster)) {
 		defer func() { c.stop(c.running()...) }()
 		test(t, c)
 	})
+}
+
+// quickDir is in memory if the system allows that, because no test here depends on a sync.
+func quickDir(t *testing.T) string {
+	const memory = "/dev/shm"
+	if usage, err := vfs.Default.GetDiskUsage(memory); err != nil || usage.AvailBytes < 4<<30 {
+		return t.TempDir()
+	}
+	dir, err := os.MkdirTemp(memory, "fleet-test-")
+	if err != nil {
+		return t.TempDir()
+	}
+	t.Cleanup(func() { require.NoError(t, os.RemoveAll(dir)) })
+	return dir
 }
 
 // ids returns those of the hosts from first to last.
@@ -90,6 +104,7 @@ func (c *cluster) config(id raft.NodeID) Config {
 	config := Config{Host: raft.NewConfig(id, string(id), c.peers), Apply: applyCounter, Query: queryCounter, Deliver: c.deliver, DeadAfter: deadAfter}
 	config.Host.Cluster, config.Host.DataDir, config.Host.Logger = "test", filepath.Join(c.dir, string(id)), zap.NewNop()
 	config.Host.ApplyErrors = []error{errNegative}
+	config.Host.HeartbeatInterval, config.Host.ElectionTimeout = 160*time.Millisecond, 500*time.Millisecond // heartbeats are most of a test's work
 	if testing.Verbose() && os.Getenv("RAFT_TEST_LOG") != "" {
 		config.Host.Logger = zaptest.NewLogger(c.t)
 	}
