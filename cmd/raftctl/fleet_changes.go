@@ -97,6 +97,11 @@ func (f *fleet) retireHosts(ctx context.Context, ids []raft.NodeID) error {
 		plan = append(plan, row{fmt.Sprintf("All replicas of %s move to other hosts, and no host can join under this ID again.", id)})
 		requests = append(requests, f.request(http.MethodPost, "/retire", object{"host": id}))
 	}
+	stays := func(h admin.FleetHost) bool { return h.State != "retiring" && h.State != "retired" }
+	staying := slices.DeleteFunc(slices.Clone(f.status.Hosts), func(h admin.FleetHost) bool { return !stays(h) })
+	if left := slices.DeleteFunc(slices.Clone(staying), func(h admin.FleetHost) bool { return slices.Contains(ids, h.ID) }); len(left) < 3 && len(staying)-len(left) > 1 { // some might retire, and the others wait
+		return fmt.Errorf("only %s would be left, and nothing is changed: add hosts first, so that three stay", count(len(left), "host"))
+	}
 	if err := f.confirm(plan, "retire "+joinIDs(ids)); err != nil {
 		return err
 	}

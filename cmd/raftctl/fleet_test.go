@@ -112,7 +112,11 @@ func TestRetireOnAFleetWaitsWhileMovesAreMade(t *testing.T) {
 		}
 		s.run("retire c x -yes", exitFailed, `no host "x"`)
 		s.run("retire c", exitFailed, "not confirmed")
+		s.run("retire b,c -yes", exitFailed, "only 1 host would be left")
 		f.expect(t)
+		f.set(func() {
+			f.status.Hosts = append(f.status.Hosts, admin.FleetHost{ID: "d", State: "up"}, admin.FleetHost{ID: "e", State: "up"})
+		})
 		s.run("retire b,c -yes", 0, "has retired b,c")
 		f.expect(t, "retire b", "retire c")
 

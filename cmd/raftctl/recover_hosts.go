@@ -65,12 +65,14 @@ func (t *tool) recoverHosts(ctx context.Context) error {
 // stepsAfterRecovery says how the groups get their voters back. The usual case comes first.
 func stepsAfterRecovery(lost []raft.NodeID) []row {
 	const start, rebalance = "Start the hosts, and any new ones. Then give each group its voters back: ", "raftctl rebalance -voters 3"
+	const fleet = "A fleet does that by itself. There, retire the lost hosts without these flags."
 	if len(lost) == 0 {
-		return []row{{start + rebalance}}
+		return []row{{start + rebalance}, {fleet}}
 	}
 	return []row{
 		{start + suggest("retire", strings.Split(joinIDs(lost), ","), "-voters", "3", "-force")},
 		{"If new hosts take the ids of the lost ones, run this instead: " + rebalance},
+		{fleet},
 	}
 }
 
