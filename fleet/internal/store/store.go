@@ -51,7 +51,7 @@ const (
 	reserveName  = "reserve" // allocated space that lets a database open on a full volume
 	reserveBytes = 4 << 20
 	trashName    = "trash" // a database that is being removed
-	maxMargin    = 1 << 30 // of free space that commands leave, at most an eighth of the volume
+	maxMargin    = 1 << 30 // of free space that commands leave, at most a quarter of the volume
 )
 
 // Store has the state of all shards of a host.
@@ -92,7 +92,7 @@ func (s *Store) openAll() error {
 	_ = fs.Remove(s.path(reserveName)) // there may be none
 	defer s.reserve()
 	names, err := fs.List(s.dir)
-	if err = cmp.Or(err, s.syncDir(fs.PathDir(s.dir)), fs.RemoveAll(s.path(trashName))); err != nil {
+	if err = cmp.Or(err, syncDir(fs, fs.PathDir(s.dir)), fs.RemoveAll(s.path(trashName))); err != nil {
 		return err
 	}
 	var numbers []int
@@ -130,14 +130,6 @@ func (s *Store) addDatabase(n int) error {
 
 func (s *Store) newest() *database { return s.databases[len(s.databases)-1] }
 
-func (s *Store) syncDir(name string) error {
-	dir, err := s.options.FS.OpenDir(name)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
-}
-
 // reserve does what it can. A volume without that space is reported as full anyway.
 func (s *Store) reserve() {
 	if file, err := s.options.FS.Create(s.path(reserveName), vfs.WriteCategoryUnspecified); err == nil {
@@ -147,13 +139,14 @@ func (s *Store) reserve() {
 }
 
 // measure keeps a margin on the volume, so that flushes, compactions and deletions go on when commands are refused.
+// The host's log takes no entry either without room for about five of its files, each up to 1/32 of the volume.
 func (s *Store) measure() {
 	usage, err := s.options.FS.GetDiskUsage(s.dir)
 	if err != nil { // a refused write still shows
 		s.room.Store(1 << 62)
 		return
 	}
-	room := int64(min(usage.AvailBytes, 1<<62)) - int64(min(usage.TotalBytes/8, maxMargin))
+	room := int64(min(usage.AvailBytes, 1<<62)) - int64(min(usage.TotalBytes/4, maxMargin))
 	for _, d := range s.databases {
 		room -= d.unflushed()
 	}
@@ -208,7 +201,7 @@ func (s *Store) replaceDamaged(held []raft.GroupID) (err error) {
 	}
 	_ = oldest.close() // nothing of it is needed
 	s.options.Logger.Info("remove the damaged database", zap.String("because", "its replicas are replaced"))
-	return errors.Join(s.options.FS.Rename(oldest.dir, s.path(trashName)), s.syncDir(s.dir), s.options.FS.RemoveAll(s.path(trashName)))
+	return errors.Join(s.options.FS.Rename(oldest.dir, s.path(trashName)), syncDir(s.options.FS, s.dir), s.options.FS.RemoveAll(s.path(trashName)))
 }
 
 // takeUnneeded takes the oldest database off the list if that is damaged and has no replica, or returns nil.

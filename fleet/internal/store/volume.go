@@ -104,6 +104,14 @@ func (v *volume) pause(d time.Duration) bool {
 	}
 }
 
+func syncDir(fs vfs.FS, name string) error {
+	dir, err := fs.OpenDir(name)
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
+}
+
 func isTable(name string) bool { return strings.HasSuffix(name, ".sst") }
 
 func isFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
@@ -135,6 +143,9 @@ func (v *volume) Create(name string, category vfs.DiskWriteCategory) (vfs.File, 
 		return nil, err
 	} else if f.File == nil {
 		return vfs.NewMem().Create("dropped", category)
+	}
+	if !f.isTable { // Pebble names a new manifest in another file, and removes the old name, before it syncs the directory
+		_ = f.do(false, func() error { return syncDir(v.FS, v.PathDir(name)) })
 	}
 	return f, nil
 }
