@@ -158,13 +158,18 @@ func (f *Fleet) callDeliver(node *raft.Node, events []Event) (err error) {
 		cancel()
 	})
 	defer watch.Stop()
-	defer func() {
-		if cause := recover(); cause != nil {
-			err = fmt.Errorf("it has panicked: %v\n%s", cause, debug.Stack())
+	var running sync.WaitGroup
+	running.Go(func() {
+		defer func() {
+			if cause := recover(); cause != nil {
+				err = fmt.Errorf("it has panicked: %v\n%s", cause, debug.Stack())
+			}
+		}()
+		err = errors.New("it has called runtime.Goexit") // unless it returns
+		if err = f.config.Deliver(ctx, events); err != nil {
+			err = errors.New(err.Error())
 		}
-	}()
-	if err := f.config.Deliver(ctx, events); err != nil {
-		return errors.New(err.Error())
-	}
-	return nil
+	})
+	running.Wait()
+	return err
 }

@@ -106,41 +106,47 @@ const queryWindow = 32
 // QueryAll is [Fleet.Query] for each shard of a table, and yields the answers in the order of the shards. It ends after
 // the first error. The answers are not of one moment.
 func (f *Fleet) QueryAll(ctx context.Context, table string, query []byte, options raft.ReadOptions) iter.Seq2[[]byte, error] {
-	type answer struct {
-		data []byte
-		err  error
-	}
 	return func(yield func([]byte, error) bool) {
-		var t *catalog.Table
 		c, err := f.newQuery(&Request{Table: table, Data: query}, options)
 		if err == nil {
-			t, err = f.activeTable(ctx, table, false)
+			err = f.withTable(ctx, table, func(t *catalog.Table) error { return f.queryShards(ctx, c, t, yield) })
 		}
 		if err != nil {
 			yield(nil, err)
-			return
-		}
-		ctx, cancel := context.WithCancel(ctx)
-		var pending []chan answer
-		defer func() { // the caller may change query afterwards
-			cancel()
-			for _, answers := range pending {
-				<-answers
-			}
-		}()
-		for asked := 0; asked < len(t.Shards) || len(pending) > 0; {
-			for ; asked < len(t.Shards) && len(pending) < queryWindow; asked++ {
-				answers, shard, c := make(chan answer, 1), asked, c
-				pending = append(pending, answers)
-				go func() {
-					data, err := f.answerOf(f.callShard(ctx, &c, t, shard))
-					answers <- answer{data, err}
-				}()
-			}
-			a := <-pending[0]
-			if pending = pending[1:]; !yield(a.data, a.err) || a.err != nil {
-				return
-			}
 		}
 	}
+}
+
+// queryShards returns an error in place of the first answer, when QueryAll can still turn to another table.
+func (f *Fleet) queryShards(ctx context.Context, c shardCall, t *catalog.Table, yield func([]byte, error) bool) error {
+	type answer struct {
+		reply store.Reply
+		err   error
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var pending []chan answer
+	defer func() { // the caller may change the query afterwards
+		cancel()
+		for _, answers := range pending {
+			<-answers
+		}
+	}()
+	for shard := range t.Shards {
+		for asked := shard + len(pending); asked < len(t.Shards) && len(pending) < queryWindow; asked++ {
+			answers, c := make(chan answer, 1), c
+			pending = append(pending, answers)
+			go func() {
+				reply, err := f.callShard(ctx, &c, t, asked)
+				answers <- answer{reply, err}
+			}()
+		}
+		a := <-pending[0]
+		if pending = pending[1:]; shard == 0 && a.err != nil {
+			return a.err
+		}
+		if data, err := f.answerOf(a.reply, a.err); !yield(data, err) || err != nil {
+			break
+		}
+	}
+	return nil
 }

@@ -43,21 +43,29 @@ func (f *Fleet) activeTable(ctx context.Context, name string, isDoubted bool) (*
 	}
 }
 
-// callTable calls the shard for the hash of a key. If the table has been dropped, one may have its name by now.
-func (f *Fleet) callTable(ctx context.Context, c *shardCall, hash uint64) (store.Reply, error) {
+// withTable calls use again if that returns ErrNoTable, because another table may have the name by now.
+func (f *Fleet) withTable(ctx context.Context, name string, use func(*catalog.Table) error) error {
 	for dropped := raft.GroupID(0); ; {
-		t, err := f.activeTable(ctx, c.Table, dropped != 0)
+		t, err := f.activeTable(ctx, name, dropped != 0)
 		if err != nil {
-			return store.Reply{}, err
+			return err
 		} else if t.Shards[0].Group == dropped { // the catalog was recovered from a copy that lacks the drop
-			return store.Reply{}, fmt.Errorf("%w: %q is closed: drop it again", ErrNoTable, c.Table)
+			return fmt.Errorf("%w: %q is closed: drop it again", ErrNoTable, name)
 		}
-		reply, err := f.callShard(ctx, c, t, int(hash%uint64(len(t.Shards))))
-		if !errors.Is(err, ErrNoTable) {
-			return reply, err
+		if err := use(t); !errors.Is(err, ErrNoTable) {
+			return err
 		}
 		dropped = t.Shards[0].Group
 	}
+}
+
+// callTable calls the shard for the hash of a key.
+func (f *Fleet) callTable(ctx context.Context, c *shardCall, hash uint64) (reply store.Reply, err error) {
+	err = f.withTable(ctx, c.Table, func(t *catalog.Table) (err error) {
+		reply, err = f.callShard(ctx, c, t, int(hash%uint64(len(t.Shards))))
+		return err
+	})
+	return reply, err
 }
 
 // route is the way of one call to its shard.

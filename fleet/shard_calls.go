@@ -95,7 +95,7 @@ func (f *Fleet) propose(ctx context.Context, node *raft.Node, c store.Command) s
 		return store.Reply{Code: store.NotLeader, Text: string(leadership.Leader)}
 	case c.Op == store.OpExecute && c.Flags&store.IsRedrawn == 0 && c.ID.Time().Sub(now) > maxIDLead:
 		return store.Reply{Code: store.TooEarly, Number: uint64(now.UnixMilli())}
-	case full != nil && len(c.Data) > smallDeletion:
+	case full != nil && len(c.Data) > smallDeletion && leadership.IsSelf:
 		return store.Reply{Code: store.NoSpace, Text: full.Error()}
 	}
 	result, err := node.Propose(ctx, c.AppendTo(make([]byte, 0, c.Size())))
