@@ -121,6 +121,11 @@ func (s *step) judge(g *shard, t *admin.FleetTable) (trouble string) {
 		return fmt.Sprintf("it is lost, because none of %v has its data: restore the table, or drop it", g.Hosts)
 	case g.leader == nil:
 		t.Unavailable++
+		for _, r := range g.replicas {
+			if silence := s.Silences[r.Leader]; silence != "" {
+				return fmt.Sprintf("its leader %s gives the planner no report: %s", r.Leader, silence)
+			}
+		}
 		return fmt.Sprintf("it has no leader: a majority of %v must run with its data", g.Hosts)
 	}
 	t.EventBytes += g.leader.EventBytes
