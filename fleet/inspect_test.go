@@ -22,6 +22,13 @@ func sized[T any](small, full T) T {
 	return small
 }
 
+// byDefaultOnlyIf leaves the other cases of a test to the full run.
+func byDefaultOnlyIf(t *testing.T, isChosen bool) {
+	if !sized(isChosen, true) {
+		t.Skip("set RAFT_TEST_FULL=1")
+	}
+}
+
 func without(hosts []raft.NodeID, others ...raft.NodeID) []raft.NodeID {
 	return slices.DeleteFunc(slices.Clone(hosts), func(id raft.NodeID) bool { return slices.Contains(others, id) })
 }
@@ -45,6 +52,21 @@ func (c *cluster) replicas() map[raft.GroupID]map[raft.NodeID]raft.GroupStatus {
 			all[g.Group][id] = g
 		}
 	}
+	return all
+}
+
+// ledReplicas is replicas at a moment when no leader is handing over, as they do for balance.
+func (c *cluster) ledReplicas() (all map[raft.GroupID]map[raft.NodeID]raft.GroupStatus) {
+	c.t.Helper()
+	c.eventually("each group has a leader", func() bool {
+		all = c.replicas()
+		for _, on := range all {
+			if leaderOf(on).Leader == "" {
+				return false
+			}
+		}
+		return true
+	})
 	return all
 }
 
@@ -90,7 +112,7 @@ func (c *cluster) requireTidy(id raft.NodeID) {
 		shards += table.Shards
 	}
 	c.eventually("the hosts have deleted what the catalog has", func() bool { return len(c.holders()) <= shards })
-	status, replicas, holders := c.settle(id), c.replicas(), c.holders()
+	status, replicas, holders := c.settle(id), c.ledReplicas(), c.holders()
 	for _, table := range status.Tables {
 		for _, group := range c.groupsOf(id, table.Name) {
 			require.Len(c.t, holders[group], 3, "%+v", replicas[group])

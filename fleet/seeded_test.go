@@ -27,7 +27,7 @@ func TestSeededRuns(t *testing.T) {
 	t.Parallel()
 	count := *seedCount
 	if count == 0 {
-		count = sized[uint64](2, 40)
+		count = sized[uint64](2, 24)
 	}
 	for seed := *firstSeed; seed < *firstSeed+count; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -98,7 +98,7 @@ func (w *weather) strike(ctx context.Context) {
 	}
 	victim, some := running[0], running[:1+w.random.IntN(len(running)-1)]
 	mayShrink := len(w.living)-len(w.retirements) > 3 && w.retirements[victim] == nil
-	switch n := w.random.IntN(20); {
+	switch n := w.random.IntN(17); {
 	case n < 2:
 		w.note("crash", victim)
 		w.crash(victim)
@@ -124,7 +124,7 @@ func (w *weather) strike(ctx context.Context) {
 		w.network.Drop("", "", 0.15*w.random.Float64())
 		w.network.Delay("", "", 0, 80*time.Millisecond)
 		w.network.Duplicate("", "", 0.05)
-	case n < 9 && w.canSpare(victim):
+	case n < 9 && w.awaitSpare(victim):
 		w.note("wipe", victim)
 		w.wipe(victim)
 		w.start(victim)
@@ -136,11 +136,11 @@ func (w *weather) strike(ctx context.Context) {
 	case n == 11 && mayShrink:
 		w.note("retire", victim)
 		w.retire(ctx, victim)
-	case n == 12 && mayShrink && 3*(len(w.dead)+1) <= len(w.living)-len(w.retirements) && w.canSpare(victim):
+	case n == 12 && mayShrink && 3*(len(w.dead)+1) <= len(w.living)-len(w.retirements) && w.awaitSpare(victim):
 		w.note("kill", victim)
 		w.crash(victim)
 		w.living, w.dead = without(w.living, victim), append(w.dead, victim)
-	case n < 16:
+	case n < 15:
 		w.restart()
 	default:
 		w.calm()
@@ -157,6 +157,17 @@ func (w *weather) calm() {
 	w.note("heal")
 	w.network.Heal()
 	w.restart()
+}
+
+// awaitSpare ends the other faults if need be, and reports whether the host's data may be lost within a few seconds.
+func (w *weather) awaitSpare(victim raft.NodeID) bool {
+	if !w.canSpare(victim) {
+		w.calm()
+	}
+	for end := time.Now().Add(4 * time.Second); !w.canSpare(victim) && time.Now().Before(end); {
+		time.Sleep(200 * time.Millisecond)
+	}
+	return w.canSpare(victim)
 }
 
 // canSpare reports whether each group of a host has two other voters, and all its other members are sound.

@@ -95,6 +95,16 @@ func TestDeadHostIsReplacedWithTheFewestMoves(t *testing.T) {
 	}
 }
 
+func TestMovesUnderWayUseUpTheSlotsOfTheirHost(t *testing.T) {
+	m := newModel(t, 1, 3, 0)
+	require.NoError(t, m.create("t", 100))
+	m.settle()
+	id := m.addHost()
+	m.await(func(admin.FleetStatus) bool { return m.moves > 0 })
+	require.Equal(t, 32, m.moves)
+	require.Zero(t, m.planner.Step(m.now, m.survey()).Slots[id])
+}
+
 // Each storm only stops the clock of the dead host.
 func TestShortStormsDoNotSaveADeadHost(t *testing.T) {
 	m := newModel(t, 1, 5, 0)
