@@ -45,15 +45,13 @@ type killRun struct {
 }
 
 func TestFleetOutlastsKillsAndWipes(t *testing.T) {
-	if os.Getenv("RAFT_TEST_FULL") == "" {
-		t.Skip("it takes a minute: set RAFT_TEST_FULL=1")
-	}
+	fullOnly(t)
 	r := &killRun{bed: newBed(t, killDeadAfter), faults: map[string]int{}}
 	r.setHosts(r.startFleet())
 	r.settle()
 	r.underLoad(r.causeFaults)
 	require.False(t, t.Failed())
-	t.Logf("faults: %v", r.faults)
+	t.Logf("%s: the faults were %v", time.Now().Format(time.TimeOnly), r.faults)
 	t.Logf("%d requests, %d further attempts, %d repeats after an answer", len(r.history.exchanges), r.retries.Load(), r.repeats.Load())
 
 	for account := range accounts {
@@ -173,6 +171,7 @@ func (r *killRun) causeFaults() {
 			}
 		}
 	}
+	r.t.Logf("%s: the last death", time.Now().Format(time.TimeOnly))
 	r.faults["death"]++
 	r.die()
 }

@@ -68,10 +68,10 @@ func run(ctx context.Context, args []string, buttons ...admin.Action) error {
 	host := raft.Config{ID: raft.NodeID(*id), Address: *address, Cluster: "ledger"} // data in <id>.raft
 	key, errKey := os.ReadFile(*keyFile)
 	journal, errJournal := os.OpenFile(*id+".journal", os.O_WRONLY|os.O_CREATE|os.O_APPEND|os.O_SYNC, 0o600)
-	defer journal.Close()
 	if err := errors.Join(json.Unmarshal([]byte(*peers), &host.Peers), errKey, errJournal); err != nil {
 		return err
 	}
+	defer journal.Close()
 	deliver := func(_ context.Context, events []fleet.Event) error {
 		var lines []byte
 		for _, e := range events { // a line that a crash cuts short lacks its semicolon

@@ -109,6 +109,7 @@ func TestHostNeedsAKey(t *testing.T) {
 }
 
 func TestDemoRunsFiveHostsAndLeavesNoFiles(t *testing.T) {
+	fullOnly(t)
 	t.Parallel()
 	dir := t.TempDir()
 	demo := program(t, dir)

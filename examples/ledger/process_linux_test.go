@@ -34,6 +34,12 @@ func TestMain(m *testing.M) {
 	}
 }
 
+func fullOnly(t *testing.T) {
+	if os.Getenv("RAFT_TEST_FULL") == "" {
+		t.Skip("it takes long: set RAFT_TEST_FULL=1")
+	}
+}
+
 // program returns a command for the ledger, which ends with the test binary at the latest.
 func program(t *testing.T, dir string, args ...string) *exec.Cmd {
 	name, err := os.Executable()
@@ -44,15 +50,19 @@ func program(t *testing.T, dir string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// eventually repeats an attempt until it succeeds.
+// eventually repeats an attempt until it succeeds. It logs why it waits, if that takes long.
 func eventually(t *testing.T, what string, attempt func() error) {
 	t.Helper()
-	for deadline := time.Now().Add(waitLimit); ; time.Sleep(10 * retryPause) {
+	for began, logged := time.Now(), time.Now(); ; time.Sleep(10 * retryPause) {
 		err := attempt()
 		if err == nil {
 			return
 		}
-		require.False(t, t.Failed() || time.Now().After(deadline), "waiting for %s: %v", what, err)
+		require.False(t, t.Failed() || time.Since(began) > waitLimit, "waiting for %s: %v", what, err)
+		if time.Since(logged) > waitLimit/8 {
+			logged = time.Now()
+			t.Logf("%s: waiting for %s: %.300v", logged.Format(time.TimeOnly), what, err)
+		}
 	}
 }
 
