@@ -217,11 +217,13 @@ func (w *weather) turnOffRetired() {
 func (w *weather) awaitRepair() {
 	w.calls.Wait()
 	w.turnOffRetired()
-	w.await(w.living[0], func(s Status) bool {
+	status := w.await(w.living[0], func(s Status) bool {
 		return s.Planner != "" && s.Tables[0].Healthy == s.Tables[0].Shards && s.MoveCount+s.WaitCount == 0
 	})
 	for _, id := range w.dead {
-		require.NoError(w.t, w.host(w.living[0]).Retire(w.ctx(time.Minute), id))
+		if hostIn(status, id).ID != "" { // any other has died before it could join
+			require.NoError(w.t, w.host(w.living[0]).Retire(w.ctx(time.Minute), id))
+		}
 	}
 	w.requireTidy(w.living[0])
 }
