@@ -79,12 +79,14 @@ func flipped(data []byte, bit int) []byte {
 // without a pause.
 func (d stored) open(t *testing.T, disk vfs.FS, what string) fixture {
 	var reads atomic.Int64
+	var isOpen atomic.Bool
 	s := openOn(t, withHook(disk, func(errorfs.Op) error {
-		if reads.Add(1) > 10_000 {
+		if isOpen.Load() && reads.Add(1) > 10_000 {
 			panic("a read is repeated without a pause: " + what)
 		}
 		return nil
 	}))
+	isOpen.Store(true)
 	m, err := s.OpenMachine(1, false)
 	var replies []Reply
 	if err == nil {

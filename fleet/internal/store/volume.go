@@ -28,7 +28,7 @@ const compaction vfs.DiskWriteCategory = "pebble-compaction"
 // waits for space. All else makes the volume fail, and then such writes are dropped, as after a crash.
 type volume struct {
 	vfs.FS
-	isPatient atomic.Bool   // the store is open, so writes may wait
+	isPatient atomic.Bool   // the store is open
 	impatient chan struct{} // closed once nothing may wait for space any more
 	failed    chan struct{} // closed once failure is set
 
@@ -94,8 +94,11 @@ func (v *volume) noteRefusal(category vfs.DiskWriteCategory, err error) {
 	}
 }
 
-// pause reports false if it was cut short.
+// pause reports false if it was cut short. Opening a store never waits, because the start of its host would.
 func (v *volume) pause(d time.Duration) bool {
+	if !v.isPatient.Load() {
+		return false
+	}
 	select {
 	case <-time.After(d):
 		return true
@@ -215,7 +218,7 @@ func (f *file) do(mayRepeat bool, change func() error) error {
 		switch isPassing := isFull(err) && v.err() == nil; {
 		case isPassing && f.isTable:
 			return err
-		case isPassing && mayRepeat && v.isPatient.Load() && v.pause(retryPause):
+		case isPassing && mayRepeat && v.pause(retryPause):
 			continue
 		}
 		v.fail(fmt.Errorf("fleet: the database cannot write: %w", classify(err)))
