@@ -68,7 +68,7 @@ func (f *Fleet) describeReplica(state *catalog.State, g raft.GroupStatus) (r pla
 	if m := f.store().Machine(g.Group); m != nil {
 		h := m.Header()
 		r.HasEnded = h.IsClosed && h.Events == 0 && !slices.Contains(g.Causes, raft.CauseDiverged)
-		if g.Leader == f.config.Host.ID {
+		if g.Leader == f.config.Host.ID || g.Leader == "" {
 			r.EventBytes = h.EventBytes
 		}
 		if _, isKnown := state.PlaceOf(g.Group); !isKnown {

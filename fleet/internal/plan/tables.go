@@ -84,19 +84,32 @@ func (s *step) maySucceed(g *shard) bool {
 }
 
 // hasEnded reports whether a shard of a table that is being dropped is proven to take no command, and to have no event.
+// One that has lost its majority cannot be closed, and need not be.
 func (s *step) hasEnded(g *shard) bool {
-	silent := slices.IndexFunc(s.hosts, func(h *host) bool { return !h.isUp() && h.Stage == catalog.Serving })
-	switch {
-	case !g.IsActive, slices.ContainsFunc(g.replicas, func(r *replica) bool { return r.HasEnded }), !g.mayHaveData() && silent < 0:
+	if !g.IsActive || slices.ContainsFunc(g.replicas, func(r *replica) bool { return r.HasEnded }) {
 		return true
-	case g.leader == nil && !g.mayHaveData():
-		g.wait = fmt.Sprintf("no host that answers has it, and %s is silent: start or retire that host", s.hosts[silent].id)
-	case g.leader == nil:
-		g.wait = "it has no leader that could close it"
-	case g.leader.EventBytes > 0:
+	}
+	silent := slices.IndexFunc(s.hosts, func(h *host) bool { return !h.isUp() && h.Stage == catalog.Serving })
+	waiting := slices.IndexFunc(g.replicas, func(r *replica) bool { return r.EventBytes > 0 && r.State != raft.GroupRemoved })
+	switch {
+	case g.leader != nil && g.leader.EventBytes > 0:
 		g.wait = fmt.Sprintf("events of %d bytes wait for Deliver on %s", g.leader.EventBytes, g.leader.host.id)
-	default:
+	case g.leader != nil:
 		s.IsUrgent = true
+	case silent >= 0:
+		g.wait = fmt.Sprintf("it has no leader that could close it, and %s is silent: start or retire that host", s.hosts[silent].id)
+	case g.mayElect():
+		g.wait = "it has no leader that could close it"
+	case waiting >= 0:
+		g.wait = fmt.Sprintf("it has lost its majority, and %s has its events: recover it, or delete that replica", g.replicas[waiting].host.id)
+	default:
+		return true
 	}
 	return false
+}
+
+// mayElect reports whether the replicas that run with data may be a majority for one of them.
+func (g *shard) mayElect() bool {
+	running := slices.DeleteFunc(slices.Clone(g.replicas), func(r *replica) bool { return !r.mayHaveData() || r.State == raft.GroupStopped })
+	return slices.ContainsFunc(running, func(r *replica) bool { return 2*len(running) > len(r.Voters) })
 }
