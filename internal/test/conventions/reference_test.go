@@ -14,10 +14,10 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Every exported name of the root package and of fromhashicorp has a comment that starts with the
+// Every exported name of the root package and of the public modules has a comment that starts with the
 // name. A group of constants or variables may share one comment.
 func TestExportedNamesAreDocumented(t *testing.T) {
-	for _, s := range sources(t, ".", "fromhashicorp") {
+	for _, s := range sources(t, ".", "fromhashicorp", "fleet") {
 		for _, decl := range s.Decls {
 			switch d := decl.(type) {
 			case *ast.FuncDecl:

@@ -57,7 +57,7 @@ func TestEachReleaseIsCheckedAndHasUpgradeNotes(t *testing.T) {
 }
 
 // A replace line has no effect for the users of a module. They get the library that it requires. Nobody imports an
-// example, which runs in a clone.
+// example, which runs in a clone. A module that is not released yet requires a later commit, which .ci/release checks.
 func TestPublicModulesRequireTheLatestRelease(t *testing.T) {
 	latest := releases(t)[0]
 	want := regexp.QuoteMeta(latest.revision())
@@ -72,7 +72,11 @@ func TestPublicModulesRequireTheLatestRelease(t *testing.T) {
 		modules++
 		required := regexp.MustCompile(modulePath + ` (v\S+)`).FindStringSubmatch(read(t, name))
 		require.NotNil(t, required, name)
-		assert.Regexp(t, "^"+want+"$", required[1], "%s must require version %s", name, latest.version)
+		if _, released, _ := strings.Cut(read(t, "CHANGELOG.md"), "\n## ["+latest.version+"]"); strings.Contains(released, "`"+path.Dir(name)+"`") {
+			assert.Regexp(t, "^"+want+"$", required[1], "%s must require version %s", name, latest.version)
+		} else {
+			assert.Regexp(t, `^v\S+\d{14}-[0-9a-f]{12}$`, required[1], "%s must require a commit", name)
+		}
 	})
 	require.Positive(t, modules)
 }
