@@ -20,7 +20,7 @@ import (
 // activeTable waits while a table is being created or restored. It asks the catalog's leader only if this host does not
 // know the table, or doubts it.
 func (f *Fleet) activeTable(ctx context.Context, name string, isDoubted bool) (*catalog.Table, error) {
-	state, changed := f.catalog.State()
+	state, _ := f.catalog.State()
 	if t := state.Tables[name]; t != nil && t.Stage == catalog.Active && !isDoubted {
 		return t, nil
 	}
@@ -31,7 +31,7 @@ func (f *Fleet) activeTable(ctx context.Context, name string, isDoubted bool) (*
 		if _, _, err := f.readCatalog(ctx); err != nil {
 			return nil, err
 		}
-		state, changed = f.catalog.State()
+		state, changed := f.catalog.State()
 		switch t := state.Tables[name]; {
 		case t == nil || t.Stage == catalog.Dropping:
 			return nil, fmt.Errorf("%w: %q", ErrNoTable, name)
