@@ -102,7 +102,7 @@ func TestHostNeedsAKey(t *testing.T) {
 	s := b.newProcess(nil).site
 	require.NoError(t, os.WriteFile(b.path("empty.key"), nil, 0o600))
 	for file, complaint := range map[string]string{"missing.key": "no such file", "empty.key": "key"} {
-		output, err := program(t, b.dir, append(s.args([]site{s}, time.Hour), "-key-file", file)...).CombinedOutput()
+		output, err := program(b.dir, append(s.args([]site{s}, time.Hour), "-key-file", file)...).CombinedOutput()
 		assert.EqualError(t, err, "exit status 1")
 		assert.Contains(t, string(output), complaint)
 	}
@@ -112,7 +112,7 @@ func TestDemoRunsFiveHostsAndLeavesNoFiles(t *testing.T) {
 	fullOnly(t)
 	t.Parallel()
 	dir := t.TempDir()
-	demo := program(t, dir)
+	demo := program(dir)
 	output, err := demo.StdoutPipe()
 	require.NoError(t, err)
 	require.NoError(t, demo.Start())

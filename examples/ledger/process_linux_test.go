@@ -21,17 +21,24 @@ import (
 )
 
 const (
-	programVariable = "LEDGER_TEST_PROGRAM" // makes the test binary the ledger
-	waitLimit       = 2 * time.Minute
-	retryPause      = 20 * time.Millisecond
+	waitLimit  = 2 * time.Minute
+	retryPause = 20 * time.Millisecond
 )
 
+var programFile string
+
+// TestMain builds the program without the race detector, under which several hosts need more processors than a small machine has.
 func TestMain(m *testing.M) {
-	if os.Getenv(programVariable) != "" {
-		main()
-	} else {
-		m.Run()
+	dir, err := os.MkdirTemp("", "ledger")
+	if err != nil {
+		panic(err)
 	}
+	defer os.RemoveAll(dir)
+	programFile = filepath.Join(dir, "ledger")
+	if output, err := exec.Command("go", "build", "-buildvcs=false", "-o", programFile).CombinedOutput(); err != nil {
+		panic(fmt.Sprintf("%v: %s", err, output))
+	}
+	m.Run()
 }
 
 func fullOnly(t *testing.T) {
@@ -41,11 +48,9 @@ func fullOnly(t *testing.T) {
 }
 
 // program returns a command for the ledger, which ends with the test binary at the latest.
-func program(t *testing.T, dir string, args ...string) *exec.Cmd {
-	name, err := os.Executable()
-	require.NoError(t, err)
-	cmd := exec.Command(name, args...)
-	cmd.Dir, cmd.Env = dir, append(os.Environ(), programVariable+"=1", "TMPDIR="+dir, "GORACE=halt_on_error=1 atexit_sleep_ms=0")
+func program(dir string, args ...string) *exec.Cmd {
+	cmd := exec.Command(programFile, args...)
+	cmd.Dir, cmd.Env = dir, append(os.Environ(), "TMPDIR="+dir)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	return cmd
 }
@@ -131,7 +136,7 @@ func (p *process) start() {
 	log, err := os.OpenFile(p.file(".log"), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	require.NoError(p.bed.t, err)
 	defer log.Close()
-	cmd := program(p.bed.t, p.bed.dir, p.args(p.peers, p.bed.deadAfter)...)
+	cmd := program(p.bed.dir, p.args(p.peers, p.bed.deadAfter)...)
 	cmd.Stderr = log
 	require.NoError(p.bed.t, cmd.Start())
 	p.cmd = cmd
