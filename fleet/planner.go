@@ -16,6 +16,9 @@ import (
 	"github.com/raft/raft/fleet/internal/plan"
 )
 
+// pausePerReplica follows each step, so that surveys of many shards leave time for the work that they watch.
+const pausePerReplica = 100 * time.Microsecond
+
 // planner carries out the decisions of package plan, for one term of the catalog's leader. It decides nothing.
 type planner struct {
 	*Fleet
@@ -48,13 +51,17 @@ func (f *Fleet) plan(ctx context.Context, node *raft.Node) {
 		}
 		done := p.nextStepDone.Swap(new(make(chan struct{})))
 		state, changed := f.catalog.State()
-		isUrgent, cost := p.step(ctx, state)
+		isUrgent := p.step(ctx, state)
 		close(*done)
 		var roundEnded <-chan struct{}
 		if p.round != nil && !p.round.isSeen {
 			roundEnded = p.round.ended
 		}
-		_ = f.pause(ctx, max(2*cost, f.timeouts(0.1)), nil) // so surveys of many shards leave time for the work that they watch
+		replicas := 0
+		for _, r := range p.last.Reports {
+			replicas += len(r.Overview.Groups)
+		}
+		_ = f.pause(ctx, max(time.Duration(replicas)*pausePerReplica, f.timeouts(0.1)), nil)
 		if !isUrgent {
 			select {
 			case <-time.After(f.timeouts(2)):
@@ -67,21 +74,19 @@ func (f *Fleet) plan(ctx context.Context, node *raft.Node) {
 	}
 }
 
-// step returns whether the next one should follow soon, and how long the hosts and the rules have worked for it.
-func (p *planner) step(ctx context.Context, state *catalog.State) (isUrgent bool, cost time.Duration) {
+// step returns whether the next one should follow soon.
+func (p *planner) step(ctx context.Context, state *catalog.State) (isUrgent bool) {
 	survey := plan.Survey{Catalog: state, Leader: p.node.Status(), Failures: p.last.Failures}
 	isIdle := p.round == nil || p.round.hasEnded()
 	if isIdle && p.round != nil && !p.round.isSeen {
 		survey.Failures, p.round.isSeen = p.round.failures, true
 	}
-	survey.Reports, survey.Silences, cost = p.surveyor.askAll(ctx, p.Fleet, state, survey.Leader.Members)
+	survey.Reports, survey.Silences = p.surveyor.askAll(ctx, p.Fleet, state, survey.Leader.Members)
 	last := p.status.Load()
 	if ctx.Err() != nil || last != nil && last.Settled && isSame(survey, p.last) {
-		return false, cost
+		return false
 	}
-	began := time.Now()
 	d := p.rules.Step(time.Since(p.began), survey)
-	cost += time.Since(began)
 	p.last = survey
 	p.status.Store(&d.Status)
 	p.logChanges(last, &d.Status)
@@ -100,7 +105,7 @@ func (p *planner) step(ctx context.Context, state *catalog.State) (isUrgent bool
 		d.Command.Random, p.followed = rand.Uint64(), state
 		_, _ = p.node.Propose(ctx, d.Command.Encode()) // the next step has what has failed
 	}
-	return d.IsUrgent, cost
+	return d.IsUrgent
 }
 
 // isSame compares pointers, because a report that has not changed is not sent again.

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -42,14 +41,13 @@ func (f *Fleet) serveReport(_ context.Context, known uint64) (encodedReport, err
 	if f.ctx.Err() != nil || o.Readiness[0].Failure != "" { // its replicas would seem to have failed
 		return encodedReport{}, errors.New(cmp.Or(o.Readiness[0].Failure, "it is stopping"))
 	}
-	state, _ := f.catalog.State()
 	r := wireReport{Overview: raft.HostOverview{Status: raft.HostStatus{Draining: o.Status.Draining}, Address: o.Address, Zone: o.Zone, Groups: o.Groups}}
 	for i, g := range o.Groups {
 		o.Groups[i] = raft.GroupStatus{
 			Group: g.Group, State: g.State, Reason: g.Reason, Causes: g.Causes, Leader: g.Leader, Term: g.Term, AppliedIndex: min(1, g.AppliedIndex),
 			Fingerprint: g.Fingerprint, Founding: g.Founding, Voters: g.Voters, Learners: g.Learners, Changing: g.Changing, Promoting: g.Promoting,
 		}
-		if replica := f.describeReplica(state, g); replica != (plan.Replica{}) {
+		if replica := f.describeReplica(g); replica != (plan.Replica{}) {
 			r.Replicas = append(r.Replicas, wireReplica{g.Group, replica})
 		}
 	}
@@ -63,7 +61,7 @@ func (f *Fleet) serveReport(_ context.Context, known uint64) (encodedReport, err
 	return encodedReport{Hash: known}, err
 }
 
-func (f *Fleet) describeReplica(state *catalog.State, g raft.GroupStatus) (r plan.Replica) {
+func (f *Fleet) describeReplica(g raft.GroupStatus) (r plan.Replica) {
 	r.IsDamaged = f.store().IsInDamaged(g.Group)
 	if m := f.store().Machine(g.Group); m != nil {
 		h := m.Header()
@@ -71,9 +69,7 @@ func (f *Fleet) describeReplica(state *catalog.State, g raft.GroupStatus) (r pla
 		if g.Leader == f.config.Host.ID || g.Leader == "" {
 			r.EventBytes = h.EventBytes
 		}
-		if _, isKnown := state.PlaceOf(g.Group); !isKnown {
-			r.Table = h.Table
-		}
+		r.Table = h.Table
 	}
 	return r
 }
@@ -89,8 +85,7 @@ type hashedReport struct {
 	*plan.Report
 }
 
-// askAll also returns how long the slowest report has taken.
-func (s *surveyor) askAll(ctx context.Context, f *Fleet, state *catalog.State, members []raft.Member) (reports map[raft.NodeID]*plan.Report, silences map[raft.NodeID]string, cost time.Duration) {
+func (s *surveyor) askAll(ctx context.Context, f *Fleet, state *catalog.State, members []raft.Member) (reports map[raft.NodeID]*plan.Report, silences map[raft.NodeID]string) {
 	ids := f.allHosts(state)
 	for _, m := range members {
 		if _, isRecorded := state.Hosts[m.ID]; !isRecorded {
@@ -101,33 +96,32 @@ func (s *surveyor) askAll(ctx context.Context, f *Fleet, state *catalog.State, m
 	earlier := maps.Clone(s.last)
 	s.last = map[raft.NodeID]hashedReport{}
 	_ = each(ids, len(ids), func(id raft.NodeID) error {
-		r, took, err := askHost(ctx, f, id, earlier[id])
+		r, err := askHost(ctx, f, id, earlier[id])
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if err != nil {
 			silences[id] = err.Error()
 		} else {
-			s.last[id], reports[id], cost = r, r.Report, max(cost, took)
+			s.last[id], reports[id] = r, r.Report
 		}
 		return nil
 	})
-	return reports, silences, cost
+	return reports, silences
 }
 
 // askHost begins with a small call, so that a silent host is found soon, and a large report has time.
-func askHost(ctx context.Context, f *Fleet, id raft.NodeID, earlier hashedReport) (_ hashedReport, took time.Duration, err error) {
+func askHost(ctx context.Context, f *Fleet, id raft.NodeID, earlier hashedReport) (hashedReport, error) {
 	if _, err := ask[nothing](ctx, f, id, 3, callPing, nothing{}); err != nil {
-		return earlier, 0, err
+		return earlier, err
 	}
-	began := time.Now()
 	answer, err := ask[encodedReport](ctx, f, id, 30, callReport, earlier.hash)
 	if err != nil || answer.Report == nil {
-		return earlier, time.Since(began), err
+		return earlier, err
 	}
 	r, err := decode[wireReport](answer.Report)
 	report := &plan.Report{Overview: r.Overview, Replicas: map[raft.GroupID]plan.Replica{}, Trouble: r.Trouble}
 	for _, replica := range r.Replicas {
 		report.Replicas[replica.Group] = replica.Replica
 	}
-	return hashedReport{answer.Hash, report}, time.Since(began), err
+	return hashedReport{answer.Hash, report}, err
 }

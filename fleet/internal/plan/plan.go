@@ -27,7 +27,7 @@ type Replica struct {
 	IsDamaged  bool   // its database is
 	HasEnded   bool   // it is closed, and has delivered its events
 	EventBytes uint64 // only on a leader, and on a replica that knows none
-	Table      string // only if the host's catalog lacks the group
+	Table      string // empty until it has had a request
 }
 
 // Survey is the input of a step.

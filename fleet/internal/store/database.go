@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
@@ -15,6 +16,9 @@ import (
 const (
 	flushBytes     = 32 << 20  // of batches that begin a flush
 	unflushedBytes = 128 << 20 // of batches that make the next one wait for a flush
+
+	// Each new replica asks for a sync, and each flush makes a table to compact. After a pause many share one.
+	flushPause = 100 * time.Millisecond
 )
 
 // database is one Pebble directory. It has no write-ahead log, because the log of each group is one. So a commit only
@@ -170,6 +174,9 @@ func (d *database) flushOnDemand() {
 			close(d.flushed)
 			d.durable, d.flushed = position, make(chan struct{})
 			d.mu.Unlock()
+		}
+		if d.unflushed() < flushBytes {
+			d.volume.pause(flushPause)
 		}
 	}
 }
