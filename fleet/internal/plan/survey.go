@@ -20,7 +20,7 @@ type host struct {
 	isDead    bool
 
 	role       raft.MemberRole // in the catalog; 0: none
-	hasCatalog bool            // its replica of that knows a leader
+	hasCatalog bool            // its replica of that follows a leader
 	holds      int             // replicas of other groups
 	load       int             // shards that have it as a member or a founder, with those that this step adds
 	replicas   int             // shards that have it as a member
@@ -192,7 +192,7 @@ func (s *step) surveyHost(h *host, byGroup map[raft.GroupID]*shard) {
 	for i := range h.report.Overview.Groups {
 		status := &h.report.Overview.Groups[i]
 		if status.Group == admin.FleetCatalog {
-			h.hasCatalog = h.role != 0 && status.Leader != ""
+			h.hasCatalog = h.role != 0 && status.Leader != "" && !slices.Contains(status.Causes, raft.CauseLogBehind)
 			continue
 		}
 		h.holds++

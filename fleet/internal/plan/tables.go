@@ -40,17 +40,17 @@ func (s *step) record(g *shard) {
 
 // found activates an attempt that has a leader, and otherwise begins one if there is none that may still succeed.
 func (s *step) found(g *shard) {
+	if i := slices.IndexFunc(s.unknown, func(u stray) bool { return u.table == g.place.Table }); i >= 0 {
+		u := s.unknown[i]
+		g.wait = fmt.Sprintf("group %d on %s has data of a table with this name: recover a newer catalog, or delete such replicas", u.group, u.host)
+		return
+	}
 	if g.isSettled() && len(g.leader.Voters) >= min(2, len(g.Hosts)) {
 		s.Command.Seen, s.foundedAt = append(s.Command.Seen, g.placement(g.leader.Voters)), s.now
 		return
 	}
 	if !s.Catalog.IsAttempt(g.Shard, s.Leader.AppliedIndex) {
 		g.wait = "it was being founded before the catalog was recovered, and may have data: start its hosts, or drop the table"
-		return
-	}
-	if i := slices.IndexFunc(s.unknown, func(u stray) bool { return u.table == g.place.Table }); i >= 0 {
-		u := s.unknown[i]
-		g.wait = fmt.Sprintf("group %d on %s has data of a table with this name: recover a newer catalog, or delete such replicas", u.group, u.host)
 		return
 	}
 	if g.Group != 0 && s.maySucceed(g) {
