@@ -104,7 +104,7 @@ type downloadPiece struct {
 
 // download never repeats a call, so no piece is lost unnoticed.
 func (f *Fleet) download(ctx context.Context, host raft.NodeID, group raft.GroupID, w io.Writer) (hasBegun bool, err error) {
-	if _, err := ask[nothing](ctx, f, host, 3, callPing, nothing{}); err != nil {
+	if err := f.ping(ctx, host); err != nil {
 		return false, err
 	}
 	for call := (downloadCall{Group: group}); ; hasBegun = true {

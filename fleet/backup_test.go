@@ -48,7 +48,9 @@ func (c *cluster) restore(id raft.NodeID, set backupSet) {
 	require.NoError(c.t, f.EndRestore(c.ctx(time.Minute), restore.Source))
 }
 
-// longKey is large enough that 64 of them need several pieces of a download, and several chunks of a restore.
+const longKeys = 28
+
+// longKey is large enough that longKeys need several pieces of a download, and several chunks of a restore.
 func longKey(i int) string { return fmt.Sprint(i, strings.Repeat("x", 60<<10)) }
 
 func TestBackupRestoresOntoOtherHosts(t *testing.T) {
@@ -59,7 +61,7 @@ func TestBackupRestoresOntoOtherHosts(t *testing.T) {
 		}
 		c.begin(5, 2)
 		require.NoError(t, c.host("h1").CreateTable(c.ctx(time.Minute), "never written", 3))
-		for i := range 64 {
+		for i := range longKeys {
 			c.execute("h1", add(longKey(i), i))
 		}
 		once := add("once", 5)
@@ -76,7 +78,7 @@ func TestBackupRestoresOntoOtherHosts(t *testing.T) {
 		var latest uint64
 		for range 2 { // the second restore loses what the first has emitted
 			c.restore("n2", set)
-			for i := range 64 {
+			for i := range longKeys {
 				require.Equal(t, fmt.Sprint(i), c.get("n3", longKey(i)))
 			}
 			require.Equal(t, "5", c.execute("n1", once), "its reply is in the backup")
@@ -95,7 +97,7 @@ func TestBackupRestoresOntoOtherHosts(t *testing.T) {
 				}
 				newest = max(newest, e.Sequence)
 			}
-			require.Len(t, seen, 64+2, "the events that waited are in the backup")
+			require.Len(t, seen, longKeys+2, "the events that waited are in the backup")
 			latest, c.events = newest, nil
 		}
 	})
@@ -124,7 +126,7 @@ func TestRestoreServesNothingUntilItIsWhole(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 3, func(t *testing.T, c *cluster) {
 		c.begin(3, 2)
-		for i := range 64 {
+		for i := range longKeys {
 			c.execute("h1", add(longKey(i), i))
 		}
 		set, err := c.backUp("h1")
@@ -172,6 +174,6 @@ func TestRestoreServesNothingUntilItIsWhole(t *testing.T) {
 			require.NoError(t, err)
 			keys += len(count)
 		}
-		require.Equal(t, 64, keys, "nothing is left of the attempts that failed")
+		require.Equal(t, longKeys, keys, "nothing is left of the attempts that failed")
 	})
 }

@@ -15,7 +15,7 @@ import (
 
 // What each host does by itself.
 
-const parallelDuties = 128
+const parallelDuties = 96
 
 // duties are what the catalog asks of one host.
 type duties struct {

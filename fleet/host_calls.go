@@ -114,6 +114,12 @@ func ask[Result, Argument any](ctx context.Context, f *Fleet, host raft.NodeID, 
 	return decode[Result](encoded)
 }
 
+// ping soon shows whether a host answers.
+func (f *Fleet) ping(ctx context.Context, host raft.NodeID) error {
+	_, err := ask[nothing](ctx, f, host, 3, callPing, nothing{})
+	return err
+}
+
 // encode goes by the names of JSON, which the types of package raft keep from release to release.
 func encode[T any](value T) ([]byte, error) {
 	var b bytes.Buffer

@@ -16,8 +16,10 @@ import (
 	"github.com/raft/raft/fleet/internal/plan"
 )
 
-// pausePerReplica follows each step, so that surveys of many shards leave time for the work that they watch.
-const pausePerReplica = 100 * time.Microsecond
+const (
+	pausePerReplica = 100 * time.Microsecond // after each step, so that surveys leave time for the work that they watch
+	settledRests    = 10                     // between two surveys of a fleet that has nothing to do
+)
 
 // planner carries out the decisions of package plan, for one term of the catalog's leader. It decides nothing.
 type planner struct {
@@ -53,24 +55,37 @@ func (f *Fleet) plan(ctx context.Context, node *raft.Node) {
 		state, changed := f.catalog.State()
 		isUrgent := p.step(ctx, state)
 		close(*done)
-		var roundEnded <-chan struct{}
-		if p.round != nil && !p.round.isSeen {
-			roundEnded = p.round.ended
-		}
-		replicas := 0
-		for _, r := range p.last.Reports {
-			replicas += len(r.Overview.Groups)
-		}
-		_ = f.pause(ctx, max(time.Duration(replicas)*pausePerReplica, f.timeouts(0.1)), nil)
-		if !isUrgent {
-			select {
-			case <-time.After(f.timeouts(2)):
-			case <-changed:
-			case <-roundEnded:
-			case <-p.asked:
-			case <-ctx.Done():
+		p.rest(ctx, isUrgent, changed)
+	}
+}
+
+// rest waits until the next step is due. While the fleet is settled, most steps are replaced by a call that shows that all hosts answer.
+func (p *planner) rest(ctx context.Context, isUrgent bool, changed <-chan struct{}) {
+	replicas := 0
+	for _, r := range p.last.Reports {
+		replicas += len(r.Overview.Groups)
+	}
+	if p.pause(ctx, max(time.Duration(replicas)*pausePerReplica, p.timeouts(0.1)), nil) != nil || isUrgent {
+		return
+	}
+	var roundEnded <-chan struct{}
+	if p.round != nil && !p.round.isSeen {
+		roundEnded = p.round.ended
+	}
+	hosts := slices.Collect(maps.Keys(p.last.Reports))
+	for range settledRests {
+		select {
+		case <-time.After(p.timeouts(2)):
+			if p.status.Load().Settled && p.node.Status().ConfigurationIndex == p.last.Leader.ConfigurationIndex &&
+				each(hosts, len(hosts), func(id raft.NodeID) error { return p.ping(ctx, id) }) == nil {
+				continue
 			}
+		case <-changed:
+		case <-roundEnded:
+		case <-p.asked:
+		case <-ctx.Done():
 		}
+		return
 	}
 }
 

@@ -123,9 +123,12 @@ func (f operated) EndRestore(ctx context.Context, source string) error {
 			shards[i] = i
 		}
 		err := each(shards, queryWindow, func(shard int) (err error) {
-			reply := store.Reply{}
-			if t.Shards[shard].IsActive {
-				reply, err = f.callShard(ctx, &shardCall{kind: callIsFilled, Command: store.Command{Op: store.OpSeal, Table: t.Name}}, t, shard)
+			var reply store.Reply
+			for _, level := range []raft.ReadLevel{raft.ReadLocal, raft.ReadConfirmed} { // the first wakes no group, and its yes is final
+				c := shardCall{kind: callIsFilled, options: raft.ReadOptions{Level: level}, Command: store.Command{Op: store.OpSeal, Table: t.Name}}
+				if t.Shards[shard].IsActive && err == nil && reply.Code != store.Done {
+					reply, err = f.callShard(ctx, &c, t, shard)
+				}
 			}
 			if err == nil && reply.Code != store.Done {
 				err = fmt.Errorf("%w: shard %d of table %q is not restored yet", ErrInvalid, shard, t.Name)

@@ -111,7 +111,7 @@ func (s *surveyor) askAll(ctx context.Context, f *Fleet, state *catalog.State, m
 
 // askHost begins with a small call, so that a silent host is found soon, and a large report has time.
 func askHost(ctx context.Context, f *Fleet, id raft.NodeID, earlier hashedReport) (hashedReport, error) {
-	if _, err := ask[nothing](ctx, f, id, 3, callPing, nothing{}); err != nil {
+	if err := f.ping(ctx, id); err != nil {
 		return earlier, err
 	}
 	answer, err := ask[encodedReport](ctx, f, id, 30, callReport, earlier.hash)
