@@ -18,7 +18,7 @@ type Fleet interface {
 	Gauges() FleetGauges
 
 	CreateTable(ctx context.Context, name string, shards int) error
-	DropTable(ctx context.Context, name string) error
+	DropTable(ctx context.Context, name string, created raft.Index) error // only the table with that FleetTable.Created, unless it is 0
 	Retire(ctx context.Context, host raft.NodeID) error
 	Pause(ctx context.Context, on bool) error
 
@@ -29,12 +29,12 @@ type Fleet interface {
 
 	// InspectBackup reads the backup of a catalog, and changes nothing. BeginRestore also creates its tables, which serve
 	// nothing yet. It fails if one exists, unless an unfinished restore of the same backup has created that. RestoreShard
-	// fills one shard from the backup of its group. EndRestore lets all those tables serve, and fails unless each shard is
-	// filled. Each may be repeated, on any host.
+	// fills one shard from the backup of its group. EndRestore lets all those tables serve, and fails unless there are that
+	// many, and each shard is filled. Each may be repeated, on any host.
 	InspectBackup(catalog io.Reader) (FleetRestore, error)
 	BeginRestore(ctx context.Context, catalog io.Reader) (FleetRestore, error)
 	RestoreShard(ctx context.Context, source, table string, shard int, backup io.Reader) error
-	EndRestore(ctx context.Context, source string) error
+	EndRestore(ctx context.Context, source string, tables int) error
 }
 
 // FleetCatalog is the group that has the catalog of a fleet.

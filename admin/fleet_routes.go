@@ -21,7 +21,7 @@ type fleetHandler struct {
 func (h fleetHandler) addRoutes(mux *http.ServeMux) {
 	mux.Handle("GET /fleet", view(func(ctx context.Context) any { return h.fleet.Status(ctx) }))
 	mux.Handle("POST /fleet/tables", answer(withoutBody(h.createTable), "name", "shards"))
-	mux.Handle("DELETE /fleet/tables", answer(withoutBody(h.dropTable), "name"))
+	mux.Handle("DELETE /fleet/tables", answer(withoutBody(h.dropTable), "name", "created"))
 	mux.Handle("POST /fleet/retire", answer(withoutBody(h.retire), "host"))
 	mux.Handle("POST /fleet/pause", answer(withoutBody(h.pause)))
 	mux.Handle("DELETE /fleet/pause", answer(withoutBody(h.pause)))
@@ -30,7 +30,7 @@ func (h fleetHandler) addRoutes(mux *http.ServeMux) {
 	mux.Handle("POST /fleet/restore/inspect", h.ifRestoring(answer(h.inspectBackup)))
 	mux.Handle("POST /fleet/restore/begin", h.ifRestoring(answer(h.beginRestore)))
 	mux.Handle("POST /fleet/restore/shard", h.ifRestoring(answer(h.restoreShard, "source", "table", "shard")))
-	mux.Handle("POST /fleet/restore/end", h.ifRestoring(answer(withoutBody(h.endRestore), "source")))
+	mux.Handle("POST /fleet/restore/end", h.ifRestoring(answer(withoutBody(h.endRestore), "source", "tables")))
 }
 
 func (h fleetHandler) createTable(ctx context.Context, c *fleetCall) (any, error) {
@@ -47,7 +47,11 @@ func (h fleetHandler) dropTable(ctx context.Context, c *fleetCall) (any, error) 
 		return nil, errDropNotAllowed
 	}
 	name := c.query.Get("name")
-	return object{"name": name}, h.fleet.DropTable(ctx, name)
+	created, err := c.number("created", 64)
+	if err != nil {
+		return nil, err
+	}
+	return object{"name": name}, h.fleet.DropTable(ctx, name, raft.Index(created))
 }
 
 func (h fleetHandler) retire(ctx context.Context, c *fleetCall) (any, error) {
@@ -109,5 +113,9 @@ func (h fleetHandler) restoreShard(ctx context.Context, c *fleetCall) (any, erro
 }
 
 func (h fleetHandler) endRestore(ctx context.Context, c *fleetCall) (any, error) {
-	return object{}, h.fleet.EndRestore(ctx, c.query.Get("source"))
+	tables, err := c.number("tables", 31)
+	if err != nil {
+		return nil, err
+	}
+	return object{}, h.fleet.EndRestore(ctx, c.query.Get("source"), int(tables))
 }

@@ -51,6 +51,9 @@ type FleetTable struct {
 	State  string `json:"state"` // "creating", "restoring", "active" or "dropping"
 	Shards int    `json:"shards"`
 
+	// Created is the entry of the catalog that has created it, which tells it from other tables that have had its name.
+	Created raft.Index `json:"created"`
+
 	// The shards by their health. Those that are not founded yet are in none of these.
 	Healthy     int `json:"healthy"`
 	Degraded    int `json:"degraded"`    // it serves, and lacks a working replica

@@ -27,11 +27,13 @@ func (f *stubFleet) Status(context.Context) FleetStatus { return FleetStatus{Pla
 func (f *stubFleet) Gauges() FleetGauges                { return f.gauges }
 
 func (f *stubFleet) CreateTable(ctx context.Context, _ string, _ int) error { return f.do(ctx, nil) }
-func (f *stubFleet) DropTable(ctx context.Context, _ string) error          { return f.do(ctx, nil) }
-func (f *stubFleet) Retire(ctx context.Context, _ raft.NodeID) error        { return f.do(ctx, nil) }
-func (f *stubFleet) Pause(ctx context.Context, _ bool) error                { return f.do(ctx, nil) }
-func (f *stubFleet) EndRestore(ctx context.Context, _ string) error         { return f.do(ctx, nil) }
-func (f *stubFleet) InspectBackup(io.Reader) (FleetRestore, error)          { return FleetRestore{}, nil }
+func (f *stubFleet) DropTable(ctx context.Context, _ string, _ raft.Index) error {
+	return f.do(ctx, nil)
+}
+func (f *stubFleet) Retire(ctx context.Context, _ raft.NodeID) error       { return f.do(ctx, nil) }
+func (f *stubFleet) Pause(ctx context.Context, _ bool) error               { return f.do(ctx, nil) }
+func (f *stubFleet) EndRestore(ctx context.Context, _ string, _ int) error { return f.do(ctx, nil) }
+func (f *stubFleet) InspectBackup(io.Reader) (FleetRestore, error)         { return FleetRestore{}, nil }
 
 func (f *stubFleet) PlanBackup(ctx context.Context) (FleetBackup, error) {
 	return FleetBackup{}, f.do(ctx, nil)
@@ -71,7 +73,7 @@ func TestEachEndpointOfAFleetNeedsItsOptions(t *testing.T) {
 				"GET /fleet":                                         true,
 				"GET /groups/1/status":                               true,
 				"POST /fleet/tables?name=t&shards=1":                 o.AllowChanges,
-				"DELETE /fleet/tables?name=t":                        o.AllowChanges && o.AllowDelete,
+				"DELETE /fleet/tables?name=t&created=0":                        o.AllowChanges && o.AllowDelete,
 				"POST /fleet/retire?host=c":                          o.AllowChanges,
 				"POST /fleet/pause":                                  o.AllowChanges,
 				"DELETE /fleet/pause":                                o.AllowChanges,
@@ -80,7 +82,7 @@ func TestEachEndpointOfAFleetNeedsItsOptions(t *testing.T) {
 				"POST /fleet/restore/inspect":                        o.AllowRestore,
 				"POST /fleet/restore/begin":                          o.AllowRestore,
 				"POST /fleet/restore/shard?source=s&table=t&shard=0": o.AllowRestore,
-				"POST /fleet/restore/end?source=s":                   o.AllowRestore,
+				"POST /fleet/restore/end?source=s&tables=1":                   o.AllowRestore,
 			} {
 				expect(t, h, map[bool]int{true: 200, false: 403}[isAllowed], request)
 				expect(t, locked, 401, request)
@@ -95,7 +97,7 @@ func TestMalformedRequestsDoNotReachTheFleet(t *testing.T) {
 		h := handler(everything)
 		for _, request := range []string{
 			"POST /fleet/tables?name=t", "POST /fleet/tables?name=&shards=1", "POST /fleet/tables?name=t&shards=-1",
-			"POST /fleet/tables?name=t&shards=4294967297", "DELETE /fleet/tables?name=t&name=u", "DELETE /fleet/tables?name=%zz",
+			"POST /fleet/tables?name=t&shards=4294967297", "DELETE /fleet/tables?name=t&created=0&name=u", "DELETE /fleet/tables?name=%zz",
 			"POST /fleet/retire?host=c&force=true", `POST /fleet/pause {"on":false}`, "POST /fleet/pause?timeout=0s", "POST /fleet/pause?timeout=soon",
 			"POST /fleet/backup/group?version=1&group=x", "POST /fleet/restore/shard?source=s&table=t&shard=x",
 		} {

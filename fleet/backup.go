@@ -27,6 +27,15 @@ func (f operated) PlanBackup(ctx context.Context) (admin.FleetBackup, error) {
 	if err != nil {
 		return admin.FleetBackup{}, err
 	}
+	status := f.Status(ctx)
+	if status.Planner == "" {
+		return admin.FleetBackup{}, fmt.Errorf("%w: nothing shows that the catalog lists all data: %s", raft.ErrNotAccepted, status.Reason)
+	}
+	for _, wait := range status.Waits {
+		if wait.Table == "" {
+			return admin.FleetBackup{}, fmt.Errorf("%w: the backup would lack group %d: %s; back that up alone, and delete it", ErrInvalid, wait.Group, wait.Reason)
+		}
+	}
 	plan := admin.FleetBackup{Version: state.Version, Groups: []raft.GroupID{catalogGroup}}
 	for _, t := range state.Tables {
 		for _, shard := range t.Shards {

@@ -45,7 +45,7 @@ func (c *cluster) restore(id raft.NodeID, set backupSet) {
 			require.NoError(c.t, f.RestoreShard(c.ctx(time.Minute), restore.Source, table, shard, bytes.NewReader(set[group])))
 		}
 	}
-	require.NoError(c.t, f.EndRestore(c.ctx(time.Minute), restore.Source))
+	require.NoError(c.t, f.EndRestore(c.ctx(time.Minute), restore.Source, len(restore.Tables)))
 }
 
 const longKeys = 28
@@ -134,7 +134,7 @@ func TestRestoreServesNothingUntilItIsWhole(t *testing.T) {
 		f, ctx := operated{c.host("h1")}, c.ctx(10*time.Minute)
 		_, err = f.BeginRestore(ctx, bytes.NewReader(set[catalogGroup]))
 		require.ErrorIs(t, err, ErrInvalid, "the table exists")
-		require.NoError(t, f.DropTable(ctx, "t"))
+		require.NoError(t, f.Fleet.DropTable(ctx, "t"))
 
 		restore := c.beginRestore("h1", set)
 		first, second := set[restore.Tables["t"][0]], set[restore.Tables["t"][1]]
@@ -150,7 +150,8 @@ func TestRestoreServesNothingUntilItIsWhole(t *testing.T) {
 		damaged[1000+rand.New(rand.NewPCG(1, 1)).IntN(len(damaged)/2)] ^= 1
 		require.Error(t, fill(1, damaged))
 		require.ErrorIs(t, fill(1, first), ErrInvalid, "it is that of another shard")
-		require.ErrorContains(t, f.EndRestore(ctx, restore.Source), "shard 1")
+		require.ErrorContains(t, f.EndRestore(ctx, restore.Source, 1), "shard 1")
+		require.ErrorIs(t, f.EndRestore(ctx, restore.Source, 2), ErrNoTable, "as if one had been dropped")
 		_, err = f.Execute(c.ctx(5*time.Second), add("k", 1))
 		require.ErrorIs(t, err, raft.ErrNotAccepted)
 		require.ErrorContains(t, err, "restoring")
@@ -175,5 +176,42 @@ func TestRestoreServesNothingUntilItIsWhole(t *testing.T) {
 			keys += len(count)
 		}
 		require.Equal(t, longKeys, keys, "nothing is left of the attempts that failed")
+	})
+}
+
+// That is what raftctl replace-state does to one group.
+func TestRestoreIntoARunningGroupRepeatsNoNumber(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 1, func(t *testing.T, c *cluster) {
+		c.begin(1, 1)
+		c.execute("h1", add("k", 1))
+		time.Sleep(time.Second)
+		set, err := c.backUp("h1")
+		require.NoError(t, err)
+		c.execute("h1", add("k", 2))
+		time.Sleep(time.Second)
+		for group, node := range c.host("h1").host.Nodes() {
+			if _, err := node.Restore(c.ctx(time.Minute), bytes.NewReader(set[group])); group == catalogGroup {
+				require.ErrorContains(t, err, "never replaced")
+			} else {
+				require.NoError(t, err)
+			}
+		}
+		require.Equal(t, "4", c.execute("h1", add("k", 3)))
+		time.Sleep(time.Second)
+		events := c.delivered()
+		require.Len(t, events, 3)
+		require.Greater(t, events[2].Sequence, events[1].Sequence)
+	})
+}
+
+func TestBackupFailsBesideDataThatTheCatalogDoesNotKnow(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 1, func(t *testing.T, c *cluster) {
+		c.begin(1, 1)
+		_, err := c.host("h1").host.Create(c.ctx(time.Minute), 7, c.peers)
+		require.NoError(t, err)
+		_, err = c.backUp("h1")
+		require.ErrorContains(t, err, "would lack group 7")
 	})
 }

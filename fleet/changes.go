@@ -98,9 +98,13 @@ func (f *Fleet) checkCapacity(state *catalog.State, tables []catalog.NewTable) e
 // events are delivered. The hosts then delete their replicas. The error matches [ErrNoTable] if there is no such table.
 // After [raft.ErrOutcomeUnknown] the drop may go on.
 func (f *Fleet) DropTable(ctx context.Context, name string) error {
+	return operated{f}.DropTable(ctx, name, 0)
+}
+
+func (f operated) DropTable(ctx context.Context, name string, created raft.Index) error {
 	err := checkName(name)
 	if err == nil {
-		err = f.changeCatalog(ctx, catalog.Command{Drop: name})
+		err = f.changeCatalog(ctx, catalog.Command{Drop: name, Created: created})
 	}
 	if errors.Is(err, catalog.ErrNoTable) {
 		return fmt.Errorf("%w: %q", ErrNoTable, name)

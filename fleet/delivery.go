@@ -18,12 +18,12 @@ import (
 	"github.com/raft/raft/fleet/internal/store"
 )
 
-// parallelDeliveries bounds the calls of Config.Deliver on one host.
+// parallelDeliveries bounds the calls of Config.Deliver for one table on one host, so a receiver that hangs holds up no other table.
 const parallelDeliveries = 64
 
 // delivery knows the replicas that have events. A shard without any costs nothing.
 type delivery struct {
-	slots               chan nothing
+	slots               sync.Map      // for each name of a table: a chan nothing with a token for each call
 	wake                chan struct{} // holds one token while the set has news
 	delivered, failures atomic.Uint64
 
@@ -33,7 +33,7 @@ type delivery struct {
 }
 
 func newDelivery() delivery {
-	return delivery{slots: make(chan nothing, parallelDeliveries), wake: make(chan struct{}, 1), pending: map[raft.GroupID]bool{}}
+	return delivery{wake: make(chan struct{}, 1), pending: map[raft.GroupID]bool{}}
 }
 
 // note is store.Options.OnEvents.
@@ -115,9 +115,15 @@ func (f *Fleet) deliverShard(node *raft.Node, group raft.GroupID) {
 
 // deliverOnce passes the oldest events to the application, and returns the number of the last.
 func (f *Fleet) deliverOnce(node *raft.Node, group raft.GroupID) (last uint64, err error) {
+	m := f.store().Machine(group)
+	if m == nil {
+		return 0, errors.New("the replica is deleted")
+	}
+	found, _ := f.delivery.slots.LoadOrStore(m.Header().Table, make(chan nothing, parallelDeliveries))
+	slots := found.(chan nothing)
 	select {
-	case f.delivery.slots <- nothing{}:
-		defer func() { <-f.delivery.slots }()
+	case slots <- nothing{}:
+		defer func() { <-slots }()
 	case <-f.ctx.Done():
 		return 0, f.ctx.Err()
 	}

@@ -112,10 +112,21 @@ func (f operated) RestoreShard(ctx context.Context, source, table string, shard 
 	}
 }
 
-func (f operated) EndRestore(ctx context.Context, source string) error {
+var errDroppedInRestore = fmt.Errorf("%w: one was dropped while it was being restored", ErrNoTable)
+
+func (f operated) EndRestore(ctx context.Context, source string, tables int) error {
 	state, _, err := f.readCatalog(ctx)
 	if err != nil {
 		return err
+	}
+	var filled []catalog.Placement
+	for _, t := range state.Tables {
+		if t.Source == source && t.Stage != catalog.Dropping {
+			filled = append(filled, catalog.Placement{Place: catalog.Place{Table: t.Name}, Group: t.Shards[0].Group})
+		}
+	}
+	if len(filled) != tables {
+		return errDroppedInRestore
 	}
 	for _, t := range restoring(state, source) {
 		shards := make([]int, len(t.Shards))
@@ -139,13 +150,9 @@ func (f operated) EndRestore(ctx context.Context, source string) error {
 			return err
 		}
 	}
-	var filled []catalog.Placement
-	for _, t := range restoring(state, source) {
-		filled = append(filled, catalog.Placement{Place: catalog.Place{Table: t.Name}, Group: t.Shards[0].Group})
-	}
 	err = f.changeCatalog(ctx, catalog.Command{Filled: filled})
 	if errors.Is(err, catalog.ErrNoTable) {
-		return fmt.Errorf("%w: one was dropped while it was being restored", ErrNoTable)
+		return errDroppedInRestore
 	}
 	return err
 }

@@ -184,7 +184,7 @@ func (r *route) attempt(ctx context.Context, host raft.NodeID) (reply store.Repl
 		cancel()
 	}()
 	if host == r.config.Host.ID {
-		return r.serveShard(ctx, *r.call)
+		return r.serveOwn(ctx, *r.call)
 	}
 	answer, err := r.host.Call(ctx, host, r.call.encode())
 	if err == nil {

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/raft/raft"
@@ -40,6 +41,22 @@ func decodeShardCall(b []byte) (c shardCall, err error) {
 	c.options.MinIndex, c.options.MaxStaleness = raft.Index(binary.BigEndian.Uint64(b[10:])), time.Duration(binary.BigEndian.Uint64(b[18:]))
 	c.Command, err = store.DecodeCommand(b[shardCallHead:])
 	return c, err
+}
+
+// serveOwn is serveShard for a caller on this host, who must not wait beyond its context for a Query that ignores that.
+func (f *Fleet) serveOwn(ctx context.Context, c shardCall) store.Reply {
+	if c.kind != callQuery {
+		return f.serveShard(ctx, c)
+	}
+	c.Data = slices.Clone(c.Data)
+	replies := make(chan store.Reply, 1)
+	go func() { replies <- f.serveShard(ctx, c) }()
+	select {
+	case reply := <-replies:
+		return reply
+	case <-ctx.Done():
+		return store.Reply{Code: store.Unavailable, Text: "it has not answered in time"}
+	}
 }
 
 // serveShard passes a call to this host's replica.

@@ -31,31 +31,38 @@ func (f *fleet) dropTable(ctx context.Context) error {
 	if err := f.dropTables(ctx, f.args); err != nil {
 		return err
 	}
-	return f.printf(object{"name": f.args[0]}, "The fleet has no table %q.", f.args[0])
+	return f.printf(object{"name": f.args[0]}, "The table %q is dropped.", f.args[0])
 }
 
-// dropTables asks first.
+// dropTables asks first. It drops only the tables of the first status, because a program may create one again at once.
 func (f *fleet) dropTables(ctx context.Context, names []string) error {
 	plan := []row{f.describe()}
 	var requests []request
+	var created []raft.Index
 	for _, name := range names {
+		i := slices.IndexFunc(f.status.Tables, func(t admin.FleetTable) bool { return t.Name == name })
+		if i < 0 && f.status.Planner == "" {
+			return failf(exitUnhealthy, "nothing is dropped: %s", f.status.Reason)
+		} else if i < 0 {
+			return fmt.Errorf("the fleet has no table %q, and nothing is dropped", name)
+		}
 		plan = append(plan, row{fmt.Sprintf("The table %q is dropped on all hosts, and ALL ITS DATA IS LOST.", name)})
-		requests = append(requests, f.request(http.MethodDelete, "/tables", object{"name": name}))
+		created = append(created, f.status.Tables[i].Created)
+		requests = append(requests, f.request(http.MethodDelete, "/tables", object{"name": name, "created": f.status.Tables[i].Created}))
 	}
 	if err := f.confirm(plan, "drop "+count(len(names), "table")); err != nil {
 		return err
 	}
 	err := f.persist(ctx, requests...)
-	if err != nil && hasAnyTable(f.status, names) { // a drop that has ended between two attempts leaves no table for the second
-		if s, _ := f.look(ctx); s.Planner != "" && !hasAnyTable(s, names) {
+	if err != nil { // a drop that has ended between two attempts leaves no table for the second
+		isLeft := func(t admin.FleetTable) bool {
+			return slices.Contains(names, t.Name) && slices.Contains(created, t.Created)
+		}
+		if s, _ := f.look(ctx); s.Planner != "" && !slices.ContainsFunc(s.Tables, isLeft) {
 			return nil
 		}
 	}
 	return err
-}
-
-func hasAnyTable(s admin.FleetStatus, names []string) bool {
-	return slices.ContainsFunc(s.Tables, func(t admin.FleetTable) bool { return slices.Contains(names, t.Name) })
 }
 
 // describe names the fleet for a question, because two fleets may have the same hosts and tables.

@@ -29,6 +29,7 @@ type fakeFleet struct {
 	status  admin.FleetStatus
 	groups  []raft.GroupID // of a backup
 	changes []string
+	dropped raft.Index                                   // the latest table that a drop has named
 	before  func(ctx context.Context, call string) error // may be nil
 }
 
@@ -101,7 +102,8 @@ func (f *fakeFleet) CreateTable(ctx context.Context, name string, shards int) er
 	return f.change(ctx, "create %s %d", name, shards)
 }
 
-func (f *fakeFleet) DropTable(ctx context.Context, name string) error {
+func (f *fakeFleet) DropTable(ctx context.Context, name string, created raft.Index) error {
+	f.set(func() { f.dropped = max(f.dropped, created) })
 	return f.change(ctx, "drop %s", name)
 }
 
@@ -149,7 +151,7 @@ func (f *fakeFleet) RestoreShard(ctx context.Context, source, table string, shar
 	return f.change(ctx, "fill %s %s %d from %d", source, table, shard, *info.Group)
 }
 
-func (f *fakeFleet) EndRestore(ctx context.Context, source string) error {
+func (f *fakeFleet) EndRestore(ctx context.Context, source string, _ int) error {
 	return f.change(ctx, "end %s", source)
 }
 

@@ -48,7 +48,7 @@ func (f *fleet) restoreAll(ctx context.Context) error {
 		return nil
 	})
 	if err == nil {
-		err = f.persist(ctx, f.request(http.MethodPost, "/restore/end", object{"source": plan.Source}))
+		err = f.persist(ctx, f.request(http.MethodPost, "/restore/end", object{"source": plan.Source, "tables": len(plan.Tables)}))
 	}
 	if err != nil {
 		return fmt.Errorf("%w. The tables serve only once the restore is complete: repeat the command", err)

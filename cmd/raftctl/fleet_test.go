@@ -40,8 +40,12 @@ func TestTablesAndThePlannerOfAFleet(t *testing.T) {
 		const name = "../a b/?&%é"
 		s.runWords([]string{"table", "create", name, "08"}, 0, "serves, with 8 shards")
 		s.run("table create t many", exitUsage, "SHARDS")
+		s.run("table drop t -yes", exitFailed, "has no table")
+		f.set(func() {
+			f.status.Tables = []admin.FleetTable{{Name: name, State: "active"}, {Name: "t", State: "active", Created: 7}}
+		})
 		s.run("table drop t", exitFailed, "(?s)fleet at pipe:1.*DATA IS LOST.*not confirmed")
-		s.runWords([]string{"table", "drop", name, "-yes"}, 0, "has no table")
+		s.runWords([]string{"table", "drop", name, "-yes"}, 0, "is dropped")
 		s.run("pause", 0, "is paused")
 		s.run("resume -o json", 0, `{"paused":false}`)
 		s.run("pause -group 1", exitUsage, "no flag -group")
@@ -53,12 +57,12 @@ func TestTablesAndThePlannerOfAFleet(t *testing.T) {
 		s.run("table create t 1", exitFailed, "invalid")
 		s.run("table drop t -yes", exitFailed, "invalid")
 
-		f.set(func() { f.status.Tables = []admin.FleetTable{{Name: "t", State: "active"}} })
-		f.intercept(func(ctx context.Context, call string) error { // it ends just after the answer
-			defer f.set(func() { f.status.Tables = nil })
+		f.intercept(func(ctx context.Context, call string) error { // it ends just after the answer, and a program creates it again
+			defer f.set(func() { f.status.Tables = []admin.FleetTable{{Name: "t", State: "active", Created: 9}} })
 			return stall(ctx, call)
 		})
-		s.run("table drop t -yes", 0, "has no table")
+		s.run("table drop t -yes", 0, "is dropped")
+		require.Equal(t, raft.Index(7), f.dropped)
 
 		f.intercept(func(ctx context.Context, call string) error { // the first attempt has begun, and the second is refused
 			f.set(func() { f.status.Tables = []admin.FleetTable{{Name: "t", State: "creating", Shards: 1}} })

@@ -18,11 +18,12 @@ type Command struct {
 	Random uint64
 
 	// Of operators.
-	Create []NewTable  `msgpack:",omitempty"`
-	Filled []Placement `msgpack:",omitempty"` // the first shard of each table that a restore has filled
-	Drop   string      `msgpack:",omitempty"`
-	Retire raft.NodeID `msgpack:",omitempty"`
-	Pause  *bool       `msgpack:",omitempty"`
+	Create  []NewTable  `msgpack:",omitempty"`
+	Filled  []Placement `msgpack:",omitempty"` // the first shard of each table that a restore has filled
+	Drop    string      `msgpack:",omitempty"`
+	Created raft.Index  `msgpack:",omitempty"` // of the table to drop; 0: any
+	Retire  raft.NodeID `msgpack:",omitempty"`
+	Pause   *bool       `msgpack:",omitempty"`
 
 	// Of the planner.
 	Addresses map[raft.NodeID]string `msgpack:",omitempty"` // of hosts that are new, or have moved
@@ -116,7 +117,7 @@ func (c change) create() error {
 	for _, n := range c.Create {
 		switch t := c.Tables[n.Name]; {
 		case t == nil:
-			t = &Table{Name: n.Name, Shards: make([]Shard, n.Shards), Source: n.Source}
+			t = &Table{Name: n.Name, Created: c.index, Shards: make([]Shard, n.Shards), Source: n.Source}
 			if n.Source != "" {
 				t.Stage = Restoring
 			}
@@ -149,7 +150,7 @@ func (c change) endRestore() error {
 func (c change) drop() error {
 	switch {
 	case c.Drop == "":
-	case c.Tables[c.Drop] == nil:
+	case c.Tables[c.Drop] == nil || c.Created != 0 && c.Created != c.Tables[c.Drop].Created:
 		return ErrNoTable
 	default:
 		c.setStage(c.Drop, Dropping)

@@ -3,6 +3,7 @@ package catalog
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"sync/atomic"
@@ -108,7 +109,11 @@ func (view) Close() error { return nil }
 
 // RestoreFrom implements raft.StreamingStateMachine.
 func (m *Machine) RestoreFrom(_ context.Context, r io.Reader) error {
-	state, err := read(r)
+	snapshot, err := io.ReadAll(r)
+	if err != nil {
+		return err
+	}
+	state, err := Decode(snapshot)
 	if err == nil {
 		m.state = state
 		m.copy.publish(state)
@@ -116,16 +121,7 @@ func (m *Machine) RestoreFrom(_ context.Context, r io.Reader) error {
 	return err
 }
 
-// CheckBackup implements raft.BackupChecker.
-func (m *Machine) CheckBackup(_ context.Context, r io.Reader) (raft.Index, error) {
-	_, err := read(r)
-	return 0, err
-}
-
-func read(r io.Reader) (*State, error) {
-	snapshot, err := io.ReadAll(r)
-	if err != nil {
-		return nil, err
-	}
-	return Decode(snapshot)
+// CheckBackup refuses all. A restore into the running group stays in its history, so the numbers of groups would be used again.
+func (m *Machine) CheckBackup(context.Context, io.Reader) (raft.Index, error) {
+	return 0, errors.New("the catalog of a fleet is never replaced: restore its tables, with raftctl restore")
 }

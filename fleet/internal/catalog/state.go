@@ -31,7 +31,7 @@ type Range struct {
 	First, Next raft.GroupID
 }
 
-// HistoryOf returns a number that each recovery and each restore raises, because these jump 2^40 indexes ahead.
+// HistoryOf returns a number that each recovery and each restore into a new cluster raises, because these jump 2^40 indexes ahead.
 func HistoryOf(index raft.Index) uint64 { return uint64(index) >> 40 }
 
 // Host is one that has joined.
@@ -52,10 +52,11 @@ const (
 
 // Table has a fixed number of shards.
 type Table struct {
-	Name   string
-	Stage  Stage
-	Shards []Shard
-	Source string // the backup from which it is restored
+	Name    string
+	Created raft.Index // which tells it from other tables that have had its name
+	Stage   Stage
+	Shards  []Shard
+	Source  string // the backup from which it is restored
 }
 
 // Stage says what a table does. Its numbers are stored.

@@ -157,8 +157,15 @@ func (s *step) mend(g *shard) placement.Move {
 				return placement.Move{From: h.id, Reason: fmt.Sprintf("its learner on %s cannot catch up", h.id)}
 			}
 		case r == nil:
-			if h.accepts() && s.persists("missing", g, h) {
-				return placement.Move{To: h.member(), Reason: fmt.Sprintf("%s has lost its replica", h.id)}
+			if !h.isUp() || h.Stage != catalog.Serving || !s.persists("missing", g, h) {
+				continue
+			}
+			reason := fmt.Sprintf("%s has lost its replica", h.id)
+			if h.accepts() {
+				return placement.Move{To: h.member(), Reason: reason}
+			} else if to := s.pick(g, voters); to != nil && g.leader.Promoting == "" {
+				to.load++
+				return placement.Move{From: h.id, To: to.member(), Reason: reason}
 			}
 		case isLearner:
 			if g.leader.Promoting != "" || !s.persists("a learner", g, h) {

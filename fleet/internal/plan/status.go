@@ -23,7 +23,7 @@ func Outline(c *catalog.State) admin.FleetStatus {
 		status.Hosts = append(status.Hosts, admin.FleetHost{ID: id, Address: c.Hosts[id].Address, State: stateOf(c.Hosts[id].Stage, "unknown")})
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.Tables)) {
-		status.Tables = append(status.Tables, admin.FleetTable{Name: name, State: c.Tables[name].Stage.String(), Shards: len(c.Tables[name].Shards)})
+		status.Tables = append(status.Tables, admin.FleetTable{Name: name, Created: c.Tables[name].Created, State: c.Tables[name].Stage.String(), Shards: len(c.Tables[name].Shards)})
 	}
 	return status
 }

@@ -89,7 +89,7 @@ func (s *step) hasEnded(g *shard) bool {
 	if !g.IsActive || slices.ContainsFunc(g.replicas, func(r *replica) bool { return r.HasEnded }) {
 		return true
 	}
-	silent := slices.IndexFunc(s.hosts, func(h *host) bool { return !h.isUp() && h.Stage == catalog.Serving })
+	silent := slices.IndexFunc(s.hosts, func(h *host) bool { return !h.isUp() && h.Stage != catalog.Retired }) // one that retires may still serve it
 	waiting := slices.IndexFunc(g.replicas, func(r *replica) bool { return r.EventBytes > 0 && r.State != raft.GroupRemoved })
 	switch {
 	case g.leader != nil && g.leader.EventBytes > 0:
@@ -97,7 +97,7 @@ func (s *step) hasEnded(g *shard) bool {
 	case g.leader != nil:
 		s.IsUrgent = true
 	case silent >= 0:
-		g.wait = fmt.Sprintf("it has no leader that could close it, and %s is silent: start or retire that host", s.hosts[silent].id)
+		g.wait = fmt.Sprintf("it has no leader that could close it, and %s is silent: start that host, with an empty directory if its data is lost", s.hosts[silent].id)
 	case g.mayElect():
 		g.wait = "it has no leader that could close it"
 	case waiting >= 0:

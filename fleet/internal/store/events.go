@@ -14,8 +14,8 @@ const (
 	batchBytes  = 1 << 20
 )
 
-// historyGap is less than the jump of the indexes in a restore or a recovery, and more than a log ever goes without a command.
-const historyGap = 1 << 39
+// historyGap is less than the jump of the indexes in any restore or recovery, the least of which is that of raft.Node.Restore.
+const historyGap = 1 << 19
 
 // beginHistory keeps the numbers of events apart from those of an earlier table with this name, and from those that a
 // restore has lost. Such a shard has begun at its own time, and has emitted less than an event per microsecond since.

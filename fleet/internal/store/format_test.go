@@ -25,7 +25,7 @@ func TestNumbersOfTheFormat(t *testing.T) {
 	for i, code := range []Code{Done, Refused, TooLarge, Reused, Forgotten, TooEarly, Overloaded, NoSpace, Closed, NotLeader, Unavailable, Uncertain} {
 		require.EqualValues(t, i+1, code)
 	}
-	require.Equal(t, "{24h0m0s 10m0s 67108864 67108864} 64 4096 549755813888", fmt.Sprint(DefaultLimits, recordOverhead, maxExpired, int64(historyGap)))
+	require.Equal(t, "{24h0m0s 10m0s 67108864 67108864} 64 4096 524288", fmt.Sprint(DefaultLimits, recordOverhead, maxExpired, int64(historyGap)))
 	require.Equal(t, []int{64 << 10, 16 << 20, 4 << 20, 64 << 20, 4 << 20, 4 << 10},
 		[]int{MaxKeyBytes, maxValueBytes, maxEventBytes, maxWriteBytes, maxReplyBytes, maxErrorBytes})
 }
