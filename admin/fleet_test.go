@@ -73,7 +73,7 @@ func TestEachEndpointOfAFleetNeedsItsOptions(t *testing.T) {
 				"GET /fleet":                                         true,
 				"GET /groups/1/status":                               true,
 				"POST /fleet/tables?name=t&shards=1":                 o.AllowChanges,
-				"DELETE /fleet/tables?name=t&created=0":                        o.AllowChanges && o.AllowDelete,
+				"DELETE /fleet/tables?name=t&created=0":              o.AllowChanges && o.AllowDelete,
 				"POST /fleet/retire?host=c":                          o.AllowChanges,
 				"POST /fleet/pause":                                  o.AllowChanges,
 				"DELETE /fleet/pause":                                o.AllowChanges,
@@ -82,7 +82,7 @@ func TestEachEndpointOfAFleetNeedsItsOptions(t *testing.T) {
 				"POST /fleet/restore/inspect":                        o.AllowRestore,
 				"POST /fleet/restore/begin":                          o.AllowRestore,
 				"POST /fleet/restore/shard?source=s&table=t&shard=0": o.AllowRestore,
-				"POST /fleet/restore/end?source=s&tables=1":                   o.AllowRestore,
+				"POST /fleet/restore/end?source=s&tables=1":          o.AllowRestore,
 			} {
 				expect(t, h, map[bool]int{true: 200, false: 403}[isAllowed], request)
 				expect(t, locked, 401, request)
