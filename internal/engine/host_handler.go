@@ -46,7 +46,7 @@ func (h *HostHandler) HandleTimeoutNow(ctx context.Context, request *proto.Timeo
 }
 
 func (h *HostHandler) HandleForward(ctx context.Context, request *proto.ForwardRequest) (*proto.ForwardResponse, error) {
-	if request.Kind == proto.ForwardHostCall {
+	if request.Kind == proto.ForwardHostCall && request.Group == 0 {
 		return h.host.serveCall(ctx, request)
 	}
 	if proto.IsForHost(request) {
