@@ -41,11 +41,12 @@ func TestAllocationsOfManyCallers(t *testing.T) {
 	}
 	type proposer func(context.Context, []byte) (raft.Result, error)
 	inSession := func(n *raft.Node) proposer {
-		s, err := n.OpenSession(ctx)
+		s, err := n.OpenSession(testenv.Context(t))
 		require.NoError(t, err)
 		return s.Propose
 	}
 	count := func(propose proposer) float64 {
+		ctx := testenv.Context(t) // all counts together may outlast one
 		return testenv.AllocsPerRun(1, func() {
 			var group sync.WaitGroup
 			for range callers {
