@@ -53,7 +53,7 @@ SEQUENTIAL = $(SIMULATION) $(addprefix ./internal/,core core/raftlog driver/... 
 	store/quarantine wire/crc32c test/conventions test/manual test/mutants)
 
 # These are slow under the race detector, and other tests start the same goroutines. So race leaves them to race-rest.
-RACE_LATER = $(addprefix ./internal/test/acceptance/,links members repair snapshots)
+RACE_LATER = $(addprefix ./internal/test/acceptance/,links members repair snapshots) $(HOSTS) ./cmd/raftctl
 
 # Other parts of long run these tests in larger sizes.
 LARGER_ELSEWHERE = ^Test(Simulation|HostSimulation|Exploration|KilledProcessesLoseNothing|TwoAndAWitnessLoseNothing|FleetOutlastsKillsAndWipes|.*Are(Replaced|Upgraded)UnderLoad)$$
