@@ -180,7 +180,8 @@ var markBytes = len(proto.AppendEntry(nil, proto.EntryNoop, []byte(core.Comparis
 
 func (d *Driver) advanceComparison() {
 	t := &d.turn
-	if d.comparison.WantsMark(t) && !d.state.IsComputingChecksum() && d.room.ForCommands(d.spaceFacts()) >= raftlog.RunOverhead {
+	if d.comparison.WantsMark(t) && !d.state.IsComputingChecksum() && d.room.ForCommands(d.spaceFacts()) >= raftlog.RunOverhead &&
+		(!t.IsAsleep || d.leading.TakeSlot(t)) { // all sleepers of a host may be due at once
 		d.append(markBytes, core.MarkProposed{})
 		d.comparison.NoteMark(t.Now)
 	}

@@ -6,7 +6,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver/part"
+	"github.com/raft/raft/internal/driver/reading"
 	"github.com/raft/raft/internal/driver/space"
 	proto "github.com/raft/raft/internal/proto"
 )
@@ -88,4 +90,20 @@ func TestFollowerThatHasExceededItsShareNamesLogBytes(t *testing.T) {
 	require.EqualValues(t, 2, r.core("b").Log().Compacted().Index)
 	r.driver("b").Allow(logAllowance(1 << 20))
 	require.Contains(t, r.reason("b"), "LogBytes")
+}
+
+// Thousands may be in line, and their timers alone would keep the host from its elections.
+func TestReplicaInLineForAnElectionHasATimerOnlyForCallers(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.crash("a")
+	r.crash("c")
+	d := r.driver("b")
+	d.Allow(part.Allowance{LacksElectionSlot: true})
+	r.pass(3 * electionTimeout)
+	require.True(t, d.Demand(r.now).Elects)
+	require.Equal(t, core.Never, d.Deadline())
+
+	r.do("b", &reading.Wait{Options: proto.ReadOptions{Level: proto.ReadLocal, MinIndex: 100}, Done: func(proto.Index, error) {}})
+	require.LessOrEqual(t, d.Deadline(), r.now+2*electionTimeout)
 }

@@ -16,16 +16,18 @@ func (d *Driver) need() part.Need {
 	t, n := &d.turn, part.Need{Now: d.turn.Now, Deadline: core.Never}
 	isDone := t.Finished() == t.Log().Last() && t.Applied == t.Commit()
 	n.IsUnsettled = !isDone || t.Ending() != nil || !t.IsConfigurationFinal() || t.Restore().IsUnderWay()
-	n.HasWork = t.IsWriting() || t.Incoming() != nil || t.HoldsVotes() || d.sleep.HasRollCalls()
+	n.HasWork = t.IsWriting() || t.Incoming() != nil || t.HoldsVotes()
+	n.HasCallers = len(d.commands.waiting) > 0
 	d.state.AddNeed(t, &n)
 	d.room.AddNeed(&n)
 	d.reads.AddNeed(&n)
-	d.leading.AddNeed(t, &n)
 	d.members.AddNeed(t, &n)
 	d.peers.AddNeed(t, &n)
 	d.feed.AddNeed(t, &n)
 	d.restore.AddNeed(t, &n)
-	d.comparison.AddNeed(t, &n)
+	d.sleep.AddNeed(&n)
+	d.comparison.AddNeed(t, d.leading.AwaitsSlot(), &n)
+	d.leading.AddNeed(t, &n) // last, because it depends on what the others wait for
 	if t.Leads() {
 		d.pace.AddNeed(&n)
 		d.catchUp.AddNeed(t, &n)

@@ -83,7 +83,7 @@ func (h *Host) WatchSpace() {
 		return
 	}
 	for _, group := range h.groups() {
-		if t := h.serving(group); t != nil && t.replica.IsAsleep() && (hasChanged || t.LogLevel() >= part.LogLong) {
+		if t := h.serving(group); t != nil && (t.replica.IsAsleep() || !t.replica.KnowsLeader()) && (hasChanged || t.LogLevel() >= part.LogLong) {
 			t.replica.SpaceChanged()
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -102,12 +103,20 @@ func (h *Host) withLinks(change func(p *pulses, now time.Duration)) {
 		h.sendProbe(c)
 	}
 	if isNews {
-		e.Woken = h.groups()
+		e.Woken = append(e.Woken, h.groupsWithLeader()...)
 	}
 	h.wake(e.Woken)
 	if e.NeedsTick {
 		h.env.WakePulser()
 	}
+}
+
+// groupsWithLeader leaves out those that can do nothing about a link.
+func (h *Host) groupsWithLeader() []proto.GroupID {
+	return slices.DeleteFunc(h.groups(), func(group proto.GroupID) bool {
+		t := h.serving(group)
+		return t == nil || !t.replica.KnowsLeader()
+	})
 }
 
 func (h *Host) wake(groups []proto.GroupID) {

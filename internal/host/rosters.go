@@ -39,9 +39,11 @@ type peerRoster struct {
 	hasFinding bool
 }
 
+// Changes are sent once in an election timeout, and in one more for each of this many entries, because a roster travels whole.
+const entriesPerGap = 256
+
 // In election timeouts.
 const (
-	rosterGap      = 1   // between two changes that are sent
 	rosterInterval = 10  // between two calls without a change
 	rosterBackOff  = 600 // after a peer has shown that it takes no rosters
 )
@@ -85,7 +87,7 @@ func (h *Host) advanceRosters(sharing []proto.NodeID) (alarm time.Duration) {
 	calls := r.dueCalls(h.settings, now, sharing, links)
 	isChanged := r.isChanged
 	if r.isChanged = false; isChanged || len(calls) > 0 {
-		r.dueAt = now + rosterGap*timeout
+		r.dueAt = now + timeout*time.Duration(1+len(r.own)/entriesPerGap)
 	}
 	alarm = max(r.dueAt, now)
 	if alarm == now {

@@ -13,6 +13,7 @@
 //     send_outcomes.go: how large responses come back.
 //     stamp.go: how the leader recognizes a request that is late.
 //   - repair.go, after_repair.go: a node replaces its damaged disk. grant_repair.go: the leader's side.
+//     save_record.go: what a repair must know without the log.
 //
 // # How a wiped member returns
 //

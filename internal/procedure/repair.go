@@ -265,33 +265,3 @@ func (p *ReplaceDisk) afterAsking(m *StepContext) Action {
 func (p *ReplaceDisk) giveUp(err error) Action {
 	return fail(fmt.Errorf("%w; it cannot be repaired: %s", p.Damage, proto.ErrorText(err)))
 }
-
-// SaveRecord writes a [proto.ClusterRecord] to the data directory.
-type SaveRecord struct {
-	proto.ClusterRecord
-	NotBefore time.Duration
-
-	hasBegun, isWithdrawn bool
-}
-
-// Withdraw reports whether it has yet to begin its write, and then never does.
-func (p *SaveRecord) Withdraw() bool {
-	p.isWithdrawn = !p.hasBegun
-	return p.isWithdrawn
-}
-
-func (p *SaveRecord) Step(m *StepContext) Action {
-	switch {
-	case p.isWithdrawn:
-		return Finish{}
-	case !p.hasBegun && m.Ended == nil && m.Now < p.NotBefore:
-		return m.pause(p.NotBefore - m.Now)
-	case !p.hasBegun:
-		p.hasBegun = true
-		return WriteRecord{p.ClusterRecord}
-	}
-	if m.Result.Err != nil && m.Ended == nil {
-		m.warn("could not record the cluster of the directory", "", proto.ErrorText(m.Result.Err))
-	}
-	return Finish{}
-}

@@ -62,28 +62,12 @@ func (r *Replica) renewClusterRecord(v *driver.View) {
 		return
 	}
 	switch record := (proto.ClusterRecord{Cluster: r.committedCluster(v), Divergence: c.Divergence(), LastUse: c.NameAndAddress()}); {
-	case last == nil && r.hasBegunEmpty && record.Divergence.At == 0:
-		r.recording = r.beginOwn(&procedure.SaveRecord{ClusterRecord: record, NotBefore: r.recordTime()})
+	case last == nil && r.hasBegunEmpty && record.Divergence.At == 0 && r.share != nil: // its directory and syncs cost more than its bootstrap
+		pace := &r.share.records
+		r.recording = r.beginOwn(&procedure.SaveRecord{ClusterRecord: record, Pace: pace, NotBefore: pace.Join(r.env.Now(), r.settings.Core.ElectionTimeout)})
 	case last == nil || last.isOver || last.procedure.(*procedure.SaveRecord).Withdraw():
 		r.recording = r.beginOwn(&procedure.SaveRecord{ClusterRecord: record})
 	}
-}
-
-// The new replicas of a host write their first cluster records at a bounded rate, after a burst. Each costs a directory and several
-// syncs, which would double the time to create thousands of groups.
-const recordsPerTimeout, recordBurst = 16, 128
-
-// recordTime returns when this replica has its turn for that.
-func (r *Replica) recordTime() time.Duration {
-	step := r.settings.Core.ElectionTimeout / recordsPerTimeout
-	for r.share != nil {
-		next := r.share.nextRecord.Load()
-		at := max(r.env.Now(), time.Duration(next))
-		if r.share.nextRecord.CompareAndSwap(next, int64(at+step)) {
-			return at - recordBurst*step
-		}
-	}
-	return 0
 }
 
 // requestRepair begins a [procedure.RequestRepair], unless one is under way.

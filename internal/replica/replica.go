@@ -68,6 +68,7 @@ type Replica struct {
 	responses     responseKeeper
 	served        servedCalls
 	isAsleep      atomic.Bool
+	isInLine      atomic.Bool                          // for an election that nobody waits for, or on its way there from sleep
 	shortfall     atomic.Pointer[membership.Shortfall] // nil: none
 	knowsLeader   atomic.Bool
 	leader        atomic.Pointer[knownLeader]

@@ -25,7 +25,7 @@ type Budgets struct {
 
 	Host atomic.Pointer[HostState] // never nil
 
-	nextRecord atomic.Int64 // see [Replica.recordTime]
+	records budget.Pace // of the first cluster records of new replicas
 
 	IsBusy atomic.Bool // several groups write at a time
 
@@ -78,6 +78,7 @@ type share struct {
 	election                budget.Claim
 	account                 *budget.Account
 	ownFeeding, ownFinished int64
+	wasLate                 bool          // a turn was, since it has its election slot
 	writesLater             bool          // see [part.Demand]
 	lastChunk               time.Duration // when it arrived
 
@@ -126,7 +127,11 @@ func (s *share) hold(demand part.Demand) {
 	if demand.SendsToVoter && !s.send.IsHeld() {
 		s.send.Hurry()
 	}
+	if s.election.IsHeld() && !demand.Elects {
+		s.Elections.Adapt(s.wasLate)
+	}
 	s.election.Want(demand.Elects)
+	s.wasLate = s.wasLate && s.election.IsHeld()
 	if demand.IsUrgent {
 		s.election.Hurry()
 	}
@@ -134,7 +139,8 @@ func (s *share) hold(demand part.Demand) {
 }
 
 // updateShare frees what other groups must not wait for, and records what a turn has left in use.
-func (r *Replica) updateShare(now time.Duration) {
+// isStillIdle says that it could wait before this turn, which has brought nothing.
+func (r *Replica) updateShare(now time.Duration, isStillIdle bool) {
 	driver.SendReplies(r.driver.RefuseStalledRequests())
 	s, q, demand := r.share, &r.receiving, r.driver.Demand(now)
 	if s.write.IsHeld() && r.isWriteStuck(now) {
@@ -142,6 +148,7 @@ func (r *Replica) updateShare(now time.Duration) {
 	}
 	demand.Writes = demand.Writes || s.nextWrite != nil
 	s.hold(demand)
+	r.isInLine.Store((demand.Elects || isStillIdle) && !demand.IsUrgent && !s.election.IsHeld() && r.core.Role() != proto.Leader)
 	if s.nextWrite != nil {
 		s.write.Hurry() // before any further capture, so that few views are open
 		if s.write.IsHeld() {
@@ -186,11 +193,16 @@ func (s *share) noteTask(task *driver.ApplyTask) {
 	}
 }
 
-// excusePause keeps a time in which the whole process stood still from counting against a snapshot.
-func (s *share) excusePause(pause time.Duration) {
-	if s != nil && s.writeMovedAt > 0 {
-		s.writeMovedAt += pause
+// noteLate keeps a time in which the whole process stood still from counting against a snapshot. If turns are so late that
+// answers may miss their timeouts, the host begins fewer elections: those that fail would otherwise keep it that slow.
+func (s *share) noteLate(late, electionTimeout time.Duration) {
+	if s == nil {
+		return
 	}
+	if s.writeMovedAt > 0 {
+		s.writeMovedAt += late
+	}
+	s.wasLate = s.wasLate || late > electionTimeout/8
 }
 
 // returnShare returns all that the work on a disk has borrowed.

@@ -2,9 +2,11 @@ package replica
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/raft/raft/internal/driver/part"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica/budget"
 	"github.com/raft/raft/internal/store/wal"
@@ -56,4 +58,30 @@ func TestEntriesCountForOtherGroupsBeforeTheirTurnEnds(t *testing.T) {
 		require.Greater(t, seen, int64(wal.RunOverhead), "as much as the entry will count once it is written")
 		require.Equal(t, b.Account(2).Take(0).All, seen)
 	}
+}
+
+func TestHostWithLateTurnsBeginsFewerElectionsUntilItIsFastAgain(t *testing.T) {
+	b := NewBudgets(1<<20, 1<<20)
+	shares := make([]*share, 2*MaxElections)
+	for i := range shares {
+		shares[i] = newShare(b, b.Account(uint64(i)), func() {})
+		shares[i].hold(part.Demand{Elects: true})
+	}
+	elect := func(late time.Duration) {
+		for range 2 {
+			for _, s := range shares {
+				if s.election.IsHeld() {
+					s.noteLate(late, time.Second)
+					s.hold(part.Demand{})
+					s.hold(part.Demand{Elects: true})
+				}
+			}
+		}
+	}
+	elect(time.Second / 10)
+	require.Equal(t, 192, b.Elections.Taken(), "the other slots are for groups with callers")
+	elect(time.Second / 4)
+	require.Equal(t, 6, b.Elections.Taken())
+	elect(0)
+	require.Equal(t, 192, b.Elections.Taken())
 }

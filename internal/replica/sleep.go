@@ -24,10 +24,12 @@ func (r *Replica) Wake() { r.env.Wake() }
 // IsAsleep reports whether the replica slept after its last turn.
 func (r *Replica) IsAsleep() bool { return r.isAsleep.Load() }
 
-// CanWait reports whether a turn may wait for those of other replicas, because this one sleeps and no message has come. It
-// costs nothing meanwhile, while a group that has woken needs heartbeats until it is served. Thousands that wake at once
-// would spend the host on those.
-func (r *Replica) CanWait() bool { return r.isAsleep.Load() && !r.Inbox.hasUrgent.Load() }
+// CanWait reports whether a turn may wait for those of other replicas, because no message has come, and this one sleeps or is
+// in line for an election. It costs nothing meanwhile, while a group that has woken needs heartbeats until it is served. So a
+// host begins elections no faster than it gets through those under way.
+func (r *Replica) CanWait() bool { return r.isIdle() && !r.Inbox.hasUrgent.Load() }
+
+func (r *Replica) isIdle() bool { return r.isAsleep.Load() || r.isInLine.Load() }
 
 // SleepingTurns counts the turns before or after which the replica slept. A turn counts before it answers a request for the status.
 func (r *Replica) SleepingTurns() uint64 { return r.sleepingTurns.Load() }

@@ -61,7 +61,7 @@ func TestChunksThatWaitAreBounded(t *testing.T) {
 
 func TestOnlyItsOwnDelayCostsASnapshotTheSlot(t *testing.T) {
 	for name, excuse := range map[string]func(t *testing.T, r *Replica, until time.Duration){
-		"the process stood still": func(_ *testing.T, r *Replica, until time.Duration) { r.share.excusePause(until - 1) },
+		"the process stood still": func(_ *testing.T, r *Replica, until time.Duration) { r.share.noteLate(until-1, until) },
 		"the disk stalled": func(t *testing.T, r *Replica, until time.Duration) {
 			r.share.Host.Store(&HostState{Stall: until})
 			require.False(t, r.isWriteStuck(until))

@@ -46,13 +46,14 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 		d.SeeHost(*r.share.Host.Load())
 	}
 	now := r.env.Now() // after dequeue, so that no event is later than the time at which it is handled
+	isStillIdle := r.isIdle() && len(in.events)+len(in.batches) == 0
 	r.stepTasks(now)
 	if len(r.tasks.events) > 0 {
 		in.events, r.tasks.events = slices.Insert(in.events, 0, r.tasks.events...), nil
 	}
 	if late := now - r.alarm; late > r.settings.Core.HeartbeatInterval/2 {
 		in.events = slices.Insert(in.events, 0, core.Event(core.ProcessPaused{Late: late}))
-		r.share.excusePause(late)
+		r.share.noteLate(late, r.settings.Core.ElectionTimeout)
 	}
 	r.receiving.noteEnd(in.events)
 	var w driver.Work
@@ -80,7 +81,7 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 	}
 	d.Reuse(&w)
 	if r.share != nil {
-		r.updateShare(now)
+		r.updateShare(now, isStillIdle)
 		r.Inbox.offerAck(d.ReadyAck()) // after the earlier replies have left
 	}
 	r.stepTasks(now)

@@ -293,10 +293,10 @@ func (c *Comparison) Explain(t *part.Turn, s *proto.Status) {
 }
 
 // AddNeed adds what comparisons wait for.
-func (c *Comparison) AddNeed(t *part.Turn, n *part.Need) {
+func (c *Comparison) AddNeed(t *part.Turn, awaitsSlot bool, n *part.Need) {
 	n.WakeIfLater(c.tally.waitUntil)
 	n.IsUnsettled = n.IsUnsettled || len(t.Differing) > 0
-	if t.IsAsleep && c.isOwed(t) {
+	if t.IsAsleep && !awaitsSlot && c.isOwed(t) {
 		n.WakeAt(max(c.next(t), t.Now+t.ElectionTimeout()))
 	}
 }

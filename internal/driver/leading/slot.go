@@ -8,7 +8,7 @@ import (
 )
 
 // A host has a number of election slots, because thousands of elections at once would make each other time out. A replica
-// needs one to campaign, or to hand over by preference. It votes without one.
+// needs one to campaign, to hand over by preference, or to wake for a comparison. It votes without one.
 //
 // An idle group keeps its slot until it sleeps. Its heartbeats until then cost more than its election, so a host that
 // elected as fast as it can would soon fail to serve its new leaders, and lose them again.
@@ -31,6 +31,9 @@ func (l *Leadership) TakeSlot(t *part.Turn) bool {
 	s.isWanted, s.isUsed, s.isDecided, s.since = lacks, t.IsHosted && !lacks, false, t.Now
 	return !lacks
 }
+
+// AwaitsSlot reports whether the replica is in line for one.
+func (l *Leadership) AwaitsSlot() bool { return l.slot.isWanted }
 
 // drowsyTimeouts is for how many election timeouts a group that does not fall asleep keeps its slot.
 const drowsyTimeouts = 3
@@ -80,7 +83,7 @@ func (l *Leadership) AddDemand(t *part.Turn, isAwaited bool, d *part.Demand) {
 func (l *Leadership) addSlotNeed(t *part.Turn, n *part.Need) {
 	switch {
 	case t.Leads():
-	case l.slot.isWanted: // the waits of callers have bounds too
+	case l.slot.isWanted && n.HasCallers: // otherwise the line itself would keep the host busy
 		n.WakeAt(l.slot.since + 2*t.ElectionTimeout())
 	case l.slot.isUsed:
 		n.WakeAt(l.slot.end(t))

@@ -9,6 +9,7 @@ type Need struct {
 	Deadline time.Duration
 
 	HasWork        bool // something is under way that the peers need not know of, so even a sleeper looks after it
+	HasCallers     bool // their waits have bounds, which only a batch of steps checks
 	NeedsFollowers bool // something waits for other members, so a leader does not sleep
 	IsUnsettled    bool // the next heartbeat or its answer may differ from the last, so no member sleeps
 }

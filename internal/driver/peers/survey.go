@@ -79,6 +79,8 @@ func (s *survey) mayBeOther(t *part.Turn, id proto.NodeID) bool {
 		return false
 	case !isMember:
 		return true
+	case t.IsHosted && t.Settings().Group != 0: // the rosters tell, and thousands of groups may lack a leader at once
+		return false
 	case f != nil:
 		return !t.IsInContact(f) || !f.HasResponded() && slices.Contains(s.foreign, id)
 	default:

@@ -196,6 +196,7 @@ func (r *Reads) Stop(t *part.Turn, err error) {
 // AddNeed adds what the readers wait for.
 func (r *Reads) AddNeed(n *part.Need) {
 	n.WakeAt(r.notifyAt)
+	n.HasCallers = n.HasCallers || r.count+len(r.resolutions) > 0
 	n.NeedsFollowers = n.NeedsFollowers || len(r.batches) > 0
 	n.HasWork = n.HasWork || len(r.resolutions) > 0
 }

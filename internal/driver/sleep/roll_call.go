@@ -39,6 +39,14 @@ func (g *Group) BeginRollCall(t *part.Turn, e PeerReturned) {
 // HasRollCalls reports whether any is under way.
 func (g *Group) HasRollCalls() bool { return len(g.rollCalls) > 0 }
 
+// AddNeed adds the end of the oldest one.
+func (g *Group) AddNeed(n *part.Need) {
+	if g.HasRollCalls() {
+		n.HasWork = true
+		n.WakeIfLater(g.rollCalls[0].until)
+	}
+}
+
 // FinishRollCalls ends those that are over.
 func (g *Group) FinishRollCalls(t *part.Turn) {
 	g.rollCalls = slices.DeleteFunc(g.rollCalls, func(call rollCall) bool {

@@ -43,11 +43,12 @@ func (r *Room) FilesChanged() {
 const fewLacking = 8
 
 // Measure adds a measurement to the jobs if one is due: after the usual time, after the log has used a part of its space, and
-// often while it lacks space. The host of a sleeper watches the volume.
+// often while it lacks space. The host watches the volume for a replica that sleeps or has lost its leader.
 func (r *Room) Measure(t *part.Turn, pieces int64, hasView bool, jobs *Jobs) {
 	lacks, interval := r.lacks(), t.ElectionTimeout()
+	isIdle := t.IsAsleep || r.grant.IsShared() && t.Leader() == "" && t.Term() > core.BootstrapTerm
 	switch {
-	case r.measuring, !lacks && (!r.isLimited || t.IsAsleep && r.changes == 0):
+	case r.measuring, !lacks && (!r.isLimited || isIdle && r.changes == 0):
 		return
 	case lacks: // so may all replicas of a host, and they must leave the processors to the snapshots that free some
 		interval = min(t.HeartbeatInterval()/4*time.Duration(max(fewLacking, r.grant.Lacking))/fewLacking, interval/2)

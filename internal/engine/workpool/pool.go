@@ -17,6 +17,9 @@ const maxIdle = 32
 // under a long backlog, and bring in another. The goroutines of connections would wait for them all, and peers would miss the host.
 const maxShift = 64
 
+// laterWeight is how much of a shift a task takes that can wait. Thousands of them must not delay the connections either.
+const laterWeight = 16
+
 // Pool is a queue of tasks, and the workers that run them. The zero value is ready to use.
 type Pool struct {
 	workers sync.WaitGroup
@@ -146,6 +149,9 @@ func (p *Pool) drain(calls chan bool) {
 	p.isComing = false
 	for runs := 0; runs < maxShift && p.first != nil; runs++ {
 		t := p.first
+		if t.isLater {
+			runs += laterWeight - 1
+		}
 		p.first, t.next, t.isDue, t.isLater = t.next, nil, false, false
 		p.passed++
 		p.unlock(true)

@@ -15,6 +15,7 @@ type Slots struct {
 	Parts int
 
 	mu             sync.Mutex // guards what follows
+	withheld       int        // of Size, see [Slots.Adapt]
 	taken, hurried int        // slots that are held, and by hurried claims
 	urgent, others list.List  // the line, of claims
 	passed         int        // hurried claims, since the last of the others got a slot
@@ -26,6 +27,23 @@ func (s *Slots) Taken() int {
 	defer s.mu.Unlock()
 	return s.taken
 }
+
+// leastPart is the part of the slots that is never withheld.
+const leastPart = 32
+
+// Adapt withholds slots after a use for which the host was too slow, and otherwise gives one back.
+func (s *Slots) Adapt(wasTooSlow bool) {
+	s.mu.Lock()
+	if wasTooSlow {
+		s.withheld = min(s.withheld+2, s.Size-max(s.Parts, s.Size/leastPart))
+	} else {
+		s.withheld = max(s.withheld-1, 0)
+	}
+	s.serveAndUnlock()
+}
+
+// size is called with mu held.
+func (s *Slots) size() int { return s.Size - s.withheld }
 
 // Claim is one user's hold on a slot, or its place in line. Its owner synchronizes the calls.
 type Claim struct {
@@ -67,7 +85,7 @@ func (c *Claim) Want(isWanted bool) {
 // serveAndUnlock gives a free slot to a claim that waits. mu is held.
 func (s *Slots) serveAndUnlock() {
 	first := s.firstInLine()
-	if first == nil || s.taken >= s.Size {
+	if first == nil || s.taken >= s.size() {
 		s.mu.Unlock()
 		return
 	}
@@ -122,7 +140,7 @@ func (c *Claim) Try(isUrgent bool) bool {
 	s := c.Slots
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !c.isWanted && s.taken < s.Size && (isUrgent || !s.isRestReserved()) {
+	if !c.isWanted && s.taken < s.size() && (isUrgent || !s.isRestReserved()) {
 		c.isWanted, c.isUrgent = true, isUrgent
 		c.isHeld.Store(true)
 		s.taken++
@@ -135,5 +153,5 @@ func (c *Claim) Try(isUrgent bool) bool {
 
 // isRestReserved reports whether the free slots are only for hurried claims. mu is held.
 func (s *Slots) isRestReserved() bool {
-	return s.Parts > 0 && s.taken-s.hurried >= s.Size-s.Size/s.Parts
+	return s.Parts > 0 && s.taken-s.hurried >= s.size()-s.size()/s.Parts
 }
