@@ -90,11 +90,12 @@ func (f operated) RestoreShard(ctx context.Context, source, table string, shard 
 		return err
 	}
 	var header store.Header
+	var last []byte
 	r, w := io.Pipe()
 	loaded := make(chan error)
 	go func() {
 		var err error
-		header, err = store.ReadSnapshot(ctx, r, func(chunk []byte) error { return send(store.OpLoad, chunk) })
+		header, last, err = store.ReadSnapshot(ctx, r, func(chunk []byte) error { return send(store.OpLoad, chunk) })
 		r.CloseWithError(err)
 		loaded <- err
 	}()
@@ -108,7 +109,7 @@ func (f operated) RestoreShard(ctx context.Context, source, table string, shard 
 	case info.Group == nil || *info.Group != t.Shards[shard].From:
 		return fmt.Errorf("%w: shard %d of table %q needs the backup of group %d", ErrInvalid, shard, table, t.Shards[shard].From)
 	default:
-		return send(store.OpSeal, header.Seal())
+		return send(store.OpSeal, header.Seal(table, last))
 	}
 }
 

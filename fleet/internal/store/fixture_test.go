@@ -218,8 +218,8 @@ func loadsOf(t *testing.T, attempt uint64, snapshot []byte) (commands []Command)
 		commands = append(commands, Command{Op: op, ID: ID{Low: attempt}, Number: uint64(len(commands)), Data: clone(data)})
 		return nil
 	}
-	h, err := ReadSnapshot(t.Context(), bytes.NewReader(snapshot), func(chunk []byte) error { return add(OpLoad, chunk) })
-	require.NoError(t, errors.Join(err, add(OpSeal, h.Seal())))
+	h, last, err := ReadSnapshot(t.Context(), bytes.NewReader(snapshot), func(chunk []byte) error { return add(OpLoad, chunk) })
+	require.NoError(t, errors.Join(err, add(OpSeal, h.Seal(h.Table, last))))
 	return commands
 }
 

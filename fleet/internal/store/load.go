@@ -1,10 +1,15 @@
 package store
 
+import "strings"
+
 // A restore of a fleet fills new shards through their logs, so each has its replicas from the start, and no host needs
 // room for more than its share. Each command may arrive twice, or late.
 
-// Seal returns the Data of the OpSeal for a snapshot with this header.
-func (h *Header) Seal() []byte { return h.encode() }
+// Seal returns the Data of an OpSeal: the header of a snapshot, and its last chunk behind a zero byte, which no name of a table has.
+func (h Header) Seal(table string, last []byte) []byte {
+	h.Table = table
+	return append(append(h.encode(), 0), last...)
+}
 
 func (a *applier) load(c *Command) (Reply, error) {
 	switch {
@@ -30,8 +35,12 @@ func (a *applier) load(c *Command) (Reply, error) {
 	if err != nil {
 		return Reply{}, err
 	}
-	h.Applied, h.IsInUse, h.IsClosed = a.Applied, true, false
+	table, last, _ := strings.Cut(h.Table, "\x00")
+	h.Table, h.Applied, h.IsInUse, h.IsClosed = strings.Clone(table), a.Applied, true, false
 	a.Header = h
+	if err := setRecords(a.batch, a.group, []byte(last)); err != nil {
+		return Reply{}, err
+	}
 	a.beginHistory(c)
 	return Reply{Code: Done}, nil
 }

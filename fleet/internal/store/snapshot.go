@@ -72,11 +72,11 @@ func (m *Machine) RestoreFrom(ctx context.Context, r io.Reader) error {
 		}
 		return m.commit(batch, h)
 	}
-	h, err := ReadSnapshot(ctx, r, func(chunk []byte) error { return store(Header{Counts: Counts{Applied: raft.PartialState}}, chunk) })
+	h, last, err := ReadSnapshot(ctx, r, func(chunk []byte) error { return store(Header{Counts: Counts{Applied: raft.PartialState}}, chunk) })
 	if err != nil {
 		return err
 	}
-	return store(h, nil)
+	return store(h, last)
 }
 
 // clear adds the deletion of the state to a batch. An empty one needs none, which would slow reads until the next flush.
@@ -89,15 +89,16 @@ func (m *Machine) clear(batch *pebble.Batch) error {
 
 // CheckBackup reads a state as RestoreFrom does, and stores nothing.
 func (m *Machine) CheckBackup(ctx context.Context, r io.Reader) (raft.Index, error) {
-	h, err := ReadSnapshot(ctx, r, func([]byte) error { return nil })
+	h, _, err := ReadSnapshot(ctx, r, func([]byte) error { return nil })
 	if own := m.Header(); err == nil && own.Table != "" && h.Table != "" && (own.Table != h.Table || own.Shard != h.Shard) {
 		err = fmt.Errorf("the backup is of shard %d of table %q, and not of shard %d of table %q", h.Shard, h.Table, own.Shard, own.Table)
 	}
 	return h.Applied, err
 }
 
-// ReadSnapshot checks a snapshot, and passes its records to visit in chunks, which are valid only during the call.
-func ReadSnapshot(ctx context.Context, r io.Reader, visit func(chunk []byte) error) (h Header, err error) {
+// ReadSnapshot checks a snapshot, and passes its records to visit in chunks, which are valid only during the call. It
+// returns the last chunk, so that a small shard takes one write.
+func ReadSnapshot(ctx context.Context, r io.Reader, visit func(chunk []byte) error) (h Header, last []byte, err error) {
 	in := bufio.NewReader(r)
 	chunk, field, err := readField(in, nil, 1<<10)
 	if err == nil {
@@ -107,25 +108,22 @@ func ReadSnapshot(ctx context.Context, r io.Reader, visit func(chunk []byte) err
 		if chunk, field, err = readField(in, chunk, 1+MaxKeyBytes); err != nil {
 			break
 		} else if len(field) == 0 {
-			return h, endSnapshot(in, chunk[:len(chunk)-1], visit)
+			return h, chunk[:len(chunk)-1], checkEnd(in)
 		} else if !isRecordKey(field) {
-			return h, fmt.Errorf("%w: the snapshot of a shard has an invalid key", raft.ErrCorrupt)
+			return h, nil, fmt.Errorf("%w: the snapshot of a shard has an invalid key", raft.ErrCorrupt)
 		}
 		if chunk, _, err = readField(in, chunk, maxValueBytes); err == nil && len(chunk) >= chunkBytes {
 			chunk, err = chunk[:0], cmp.Or(ctx.Err(), visit(chunk))
 		}
 	}
-	return h, err
+	return h, nil, err
 }
 
-func endSnapshot(in *bufio.Reader, chunk []byte, visit func([]byte) error) error {
+func checkEnd(in *bufio.Reader) error {
 	if _, err := in.ReadByte(); err != io.EOF {
 		return cmp.Or(err, fmt.Errorf("%w: the snapshot of a shard has bytes behind its end", raft.ErrCorrupt))
 	}
-	if len(chunk) == 0 {
-		return nil
-	}
-	return visit(chunk)
+	return nil
 }
 
 func isRecordKey(key []byte) bool {

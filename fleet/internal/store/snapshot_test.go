@@ -124,7 +124,7 @@ func TestLoadsMayBeRepeatedLateOrFromAnotherAttempt(t *testing.T) {
 	s := newStore(t)
 	source, other, m := s.shard(1), s.shard(2), s.shard(3)
 	source.run(largeScript)
-	other.run("set:abandoned:attempt")
+	other.run("set:abandoned:attempt " + largeScript)
 	loads, abandoned := loadsOf(t, 1, source.snapshot()), loadsOf(t, 2, other.snapshot())
 
 	require.Equal(t, Done, m.apply(abandoned[0]).Code)
@@ -139,5 +139,33 @@ func TestLoadsMayBeRepeatedLateOrFromAnotherAttempt(t *testing.T) {
 	require.True(t, source.query("scan") == m.query("scan"))
 	require.Equal(t, source.Header().Checksum, m.Header().Checksum)
 	require.Equal(t, Reply{Code: Done, Number: 1}, m.apply(request(0, largeScript)), "the replies are loaded too")
+	requireExactCounts(t, m)
+}
+
+func TestSmallShardIsFilledByOneCommand(t *testing.T) {
+	t.Parallel()
+	s := newStore(t)
+	source, m := s.shard(1), s.shard(2)
+	source.run("set:a:b emit:e")
+	loads := loadsOf(t, 1, source.snapshot())
+	require.Len(t, loads, 1)
+	require.Equal(t, Done, m.apply(loads[0]).Code)
+	require.Equal(t, source.query("scan"), m.query("scan"))
+	require.Equal(t, source.Header().Table, m.Header().Table)
+	requireExactCounts(t, m)
+}
+
+// A log may have a seal that ends with the name of its table.
+func TestSealNeedsNoRecords(t *testing.T) {
+	t.Parallel()
+	s := newStore(t)
+	source, m := s.shard(1), s.shard(2)
+	source.run("set:a:b emit:e")
+	h, chunk, err := ReadSnapshot(t.Context(), bytes.NewReader(source.snapshot()), nil)
+	require.NoError(t, err)
+	require.Equal(t, Done, m.apply(Command{Op: OpLoad, ID: ID{Low: 1}, Data: chunk}).Code)
+	require.Equal(t, Done, m.apply(Command{Op: OpSeal, ID: ID{Low: 1}, Number: 1, Data: h.encode()}).Code)
+	require.Equal(t, source.query("scan"), m.query("scan"))
+	require.Equal(t, h.Table, m.Header().Table)
 	requireExactCounts(t, m)
 }
