@@ -15,7 +15,7 @@ import (
 
 // What each host does by itself.
 
-const parallelDuties = 96
+const parallelDuties = 64
 
 // duties are what the catalog asks of one host.
 type duties struct {
@@ -56,16 +56,30 @@ func (f *Fleet) heldGroups() (groups []raft.GroupID) {
 	return groups
 }
 
+// listGroups is heldGroups without a turn of each replica, for a caller that may miss one for a while.
+func (f *Fleet) listGroups() (groups []raft.GroupID) {
+	count := 0
+	for group := range f.host.Nodes() {
+		if count++; group != catalogGroup {
+			groups = append(groups, group)
+		}
+	}
+	if count != f.host.Status().Groups { // some could not be opened
+		return f.heldGroups()
+	}
+	return groups
+}
+
 // followCatalog acts only on a state that the leader has confirmed to this process. The copy of a host that has restarted
 // or was wiped passes through old states, in which a shard that has data by now is still to be founded.
 func (f *Fleet) followCatalog() {
 	for {
 		state, changed := f.catalog.State()
 		wait := f.timeouts(20) // a leader may yet open a replica of a deleted group
-		if node, ok := f.host.Node(catalogGroup); ok && !f.dutiesOf(state, node.Status().AppliedIndex, f.heldGroups()).isEmpty() {
+		if node, ok := f.host.Node(catalogGroup); ok && !f.dutiesOf(state, node.Status().AppliedIndex, f.listGroups()).isEmpty() {
 			wait = f.timeouts(1)
 			if state, index, err := f.readCatalog(f.ctx); err == nil {
-				f.perform(state, f.dutiesOf(state, index, f.heldGroups()))
+				f.perform(state, f.dutiesOf(state, index, f.listGroups()))
 			}
 		}
 		if f.pause(f.ctx, f.timeouts(0.05), nil) != nil || f.pause(f.ctx, wait, changed) != nil {
@@ -95,10 +109,8 @@ func (f *Fleet) perform(state *catalog.State, d duties) {
 		}
 		return attempt("cannot found a shard", shard.Group, func(ctx context.Context) error {
 			node, err := f.host.Create(ctx, shard.Group, peers)
-			if err == nil { // thousands of foundings at once would make each other time out
-				ctx, cancel := context.WithTimeout(ctx, f.timeouts(8))
-				defer cancel()
-				_, _ = node.WaitForLeader(ctx)
+			if err == nil {
+				f.awaitFounding(ctx, shard.Group, node)
 			}
 			return err
 		})
@@ -113,6 +125,17 @@ func (f *Fleet) perform(state *catalog.State, d duties) {
 		f.leaders.Delete(group)
 		return attempt("cannot delete a replica", group, func(ctx context.Context) error { return f.deleteReplica(ctx, group, nil) })
 	})
+}
+
+// awaitFounding returns once a group has a leader, or is abandoned. Foundings that began sooner would make each other time out.
+func (f *Fleet) awaitFounding(ctx context.Context, group raft.GroupID, node *raft.Node) {
+	for state, _ := f.catalog.State(); ctx.Err() == nil && !state.IsDeleted(group); state, _ = f.catalog.State() {
+		ctx, cancel := context.WithTimeout(ctx, f.timeouts(4))
+		_, err := node.WaitForLeader(ctx)
+		if cancel(); !errors.Is(err, context.DeadlineExceeded) {
+			return
+		}
+	}
 }
 
 // tendStore also drains the host while it is full or retires, so that other hosts lead, and it gets no new replica.

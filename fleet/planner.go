@@ -62,8 +62,9 @@ func (f *Fleet) plan(ctx context.Context, node *raft.Node) {
 // rest waits until the next step is due. While the fleet is settled, most steps are replaced by a call that shows that all hosts answer.
 func (p *planner) rest(ctx context.Context, isUrgent bool, changed <-chan struct{}) {
 	replicas := 0
-	for _, r := range p.last.Reports {
-		replicas += len(r.Overview.Groups)
+	state, _ := p.catalog.State()
+	for _, t := range state.Tables {
+		replicas += catalog.Replicas * len(t.Shards)
 	}
 	if p.pause(ctx, max(time.Duration(replicas)*pausePerReplica, p.timeouts(0.1)), nil) != nil || isUrgent {
 		return

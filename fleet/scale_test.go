@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -22,6 +23,13 @@ func (c *onTCP) moves() (count uint64) {
 		count += f.moves.Load()
 	}
 	return count
+}
+
+// awaitSleep waits until all replicas sleep.
+func (c *onTCP) awaitSleep() {
+	c.await(func(Status) bool {
+		return !slices.ContainsFunc(c.hosts, func(f *Fleet) bool { s := f.host.Status(); return s.Asleep < s.Groups })
+	})
 }
 
 func processorTime() time.Duration {
@@ -40,7 +48,7 @@ func BenchmarkLife(b *testing.B) {
 			report := func(value float64, unit string) {
 				b.ReportMetric(value, unit)
 				if testing.Verbose() {
-					b.Logf("%.2f %s", value, unit)
+					fmt.Printf("%.2f %s\n", value, unit)
 				}
 			}
 			timed := func(job string, less time.Duration, do func()) {
@@ -62,7 +70,8 @@ func BenchmarkLife(b *testing.B) {
 			})
 			c.settle()
 
-			time.Sleep(10 * time.Second) // the leaders spread out
+			time.Sleep(70 * time.Second) // each group compares its states once, a minute after its start
+			c.awaitSleep()
 			used := processorTime()
 			time.Sleep(20 * time.Second)
 			report(100*(processorTime()-used).Seconds()/20/6, "idle-%core/host")

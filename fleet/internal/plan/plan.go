@@ -95,6 +95,8 @@ type step struct {
 	shards  []*shard // sorted by table and number
 	unknown []stray  // sorted
 	isStorm bool
+
+	spareAttempts int // how many more shards may get their first
 }
 
 // Step decides. now never falls.

@@ -127,3 +127,14 @@ func TestVotersOfTheCatalogAreSpreadOverTheZones(t *testing.T) {
 	require.False(t, m.isCrowded(m.voters()), "%v", m.voters())
 	require.True(t, slices.Contains(m.voters(), m.leader))
 }
+
+func TestLargeTableIsFoundedInParts(t *testing.T) {
+	m := newModel(t, 1, 4, 0)
+	m.settle()
+	require.NoError(t, m.create("t", 1100))
+	m.tick()
+	attempts := slices.IndexFunc(m.state.Tables["t"].Shards, func(s catalog.Shard) bool { return s.Group == 0 })
+	require.Equal(t, 1024, attempts)
+	m.settle()
+	require.Zero(t, m.moves, "the founders are well chosen")
+}

@@ -8,7 +8,14 @@ import (
 	"github.com/raft/raft/fleet/internal/catalog"
 )
 
+// attemptsPerHost bounds the shards that are being founded. A host that is silent for a moment loses only its share of those.
+const attemptsPerHost = 256
+
 func (s *step) planTables() {
+	s.spareAttempts = attemptsPerHost * len(s.hosts)
+	for _, g := range s.shards {
+		s.spareAttempts -= count(g.Group != 0 && g.leader == nil && g.stage != catalog.Dropping && s.Catalog.IsAttempt(g.Shard, s.Leader.AppliedIndex))
+	}
 	for rest := s.shards; len(rest) > 0; {
 		shards := rest[:len(s.Catalog.Tables[rest[0].place.Table].Shards)]
 		rest = rest[len(shards):]
@@ -53,7 +60,7 @@ func (s *step) found(g *shard) {
 		g.wait = "it was being founded before the catalog was recovered, and may have data: start its hosts, or drop the table"
 		return
 	}
-	if g.Group != 0 && s.maySucceed(g) {
+	if g.Group != 0 && s.maySucceed(g) || g.Group == 0 && s.spareAttempts <= 0 {
 		s.IsUrgent = true
 		return
 	}
@@ -72,6 +79,7 @@ func (s *step) found(g *shard) {
 	for _, h := range founders {
 		h.load++
 	}
+	s.spareAttempts -= count(g.Group == 0)
 	s.Command.Attempts = append(s.Command.Attempts, g.placement(ids))
 }
 
