@@ -105,5 +105,6 @@ func TestReplicaInLineForAnElectionHasATimerOnlyForCallers(t *testing.T) {
 	require.Equal(t, core.Never, d.Deadline())
 
 	r.do("b", &reading.Wait{Options: proto.ReadOptions{Level: proto.ReadLocal, MinIndex: 100}, Done: func(proto.Index, error) {}})
+	r.pass(heartbeatInterval)
 	require.LessOrEqual(t, d.Deadline(), r.now+2*electionTimeout)
 }
