@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/leading"
 	"github.com/raft/raft/internal/driver/part"
 	"github.com/raft/raft/internal/driver/reading"
 	"github.com/raft/raft/internal/driver/space"
@@ -107,4 +108,20 @@ func TestReplicaInLineForAnElectionHasATimerOnlyForCallers(t *testing.T) {
 	r.do("b", &reading.Wait{Options: proto.ReadOptions{Level: proto.ReadLocal, MinIndex: 100}, Done: func(proto.Index, error) {}})
 	r.pass(heartbeatInterval)
 	require.LessOrEqual(t, d.Deadline(), r.now+2*electionTimeout)
+}
+
+func TestFormerLeaderInLineStillEndsTheWaitForItsHandover(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.crash("b")
+	r.crash("c")
+	d := r.driver("a")
+	d.Allow(part.Allowance{LacksElectionSlot: true})
+	r.pass(electionTimeout * 3 / 4)
+	hasEnded := false
+	r.do("a", leading.TransferRequested{To: "b", Done: func(proto.Index, error) { hasEnded = true }})
+	for end := r.now + 5*electionTimeout; !hasEnded; r.do("a") {
+		r.now = max(r.now+1, d.Deadline())
+		require.Less(t, r.now, end)
+	}
 }

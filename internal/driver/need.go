@@ -14,8 +14,7 @@ import (
 
 func (d *Driver) need() part.Need {
 	t, n := &d.turn, part.Need{Now: d.turn.Now, Deadline: core.Never}
-	isDone := t.Finished() == t.Log().Last() && t.Applied == t.Commit()
-	n.IsUnsettled = !isDone || t.Ending() != nil || !t.IsConfigurationFinal() || t.Restore().IsUnderWay()
+	n.IsUnsettled = t.Ending() != nil || !t.IsConfigurationFinal() || t.Restore().IsUnderWay()
 	n.HasWork = t.IsWriting() || t.Incoming() != nil || t.HoldsVotes()
 	n.HasCallers = len(d.commands.waiting) > 0
 	d.state.AddNeed(t, &n)
@@ -25,9 +24,10 @@ func (d *Driver) need() part.Need {
 	d.peers.AddNeed(t, &n)
 	d.feed.AddNeed(t, &n)
 	d.restore.AddNeed(t, &n)
-	d.sleep.AddNeed(&n)
 	d.comparison.AddNeed(t, d.leading.AwaitsSlot(), &n)
-	d.leading.AddNeed(t, &n) // last, because it depends on what the others wait for
+	d.leading.AddNeed(t, &n) // a replica in line for an election keeps a timer for those, and needs none for what follows
+	n.IsUnsettled = n.IsUnsettled || t.Finished() != t.Log().Last() || t.Applied != t.Commit()
+	d.sleep.AddNeed(&n)
 	if t.Leads() {
 		d.pace.AddNeed(&n)
 		d.catchUp.AddNeed(t, &n)

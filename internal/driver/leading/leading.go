@@ -125,11 +125,11 @@ func (l *Leadership) Stop(t *part.Turn, err error) {
 
 // AddNeed adds what handovers and elections wait for. A leader looks again when its entries begin to be late.
 func (l *Leadership) AddNeed(t *part.Turn, n *part.Need) {
-	n.IsUnsettled = n.IsUnsettled || t.Penalty != fitness.None
 	n.NeedsFollowers = n.NeedsFollowers || t.Handover() != nil || t.Departure() > 0 || l.postponed != nil
 	n.HasWork = n.HasWork || l.waiter != nil
 	if s := &l.service; s.Index > 0 {
 		n.WakeIfLater(s.Since + t.ElectionTimeout() + s.grace)
 	}
 	l.addSlotNeed(t, n)
+	n.IsUnsettled = n.IsUnsettled || t.Penalty != fitness.None // afterwards, because no replica without a leader is fit
 }

@@ -83,7 +83,7 @@ func (l *Leadership) AddDemand(t *part.Turn, isAwaited bool, d *part.Demand) {
 func (l *Leadership) addSlotNeed(t *part.Turn, n *part.Need) {
 	switch {
 	case t.Leads():
-	case l.slot.isWanted && n.HasCallers: // otherwise the line itself would keep the host busy
+	case l.slot.isWanted && (n.HasCallers || n.HasWork || n.NeedsFollowers || n.IsUnsettled): // one that could sleep needs no timer in line either
 		n.WakeAt(l.slot.since + 2*t.ElectionTimeout())
 	case l.slot.isUsed:
 		n.WakeAt(l.slot.end(t))
