@@ -40,6 +40,7 @@ type peerRoster struct {
 }
 
 // Changes are sent once in an election timeout, and in one more for each of this many entries, because a roster travels whole.
+// The gap ends at rosterInterval, or rosters would expire between two calls.
 const entriesPerGap = 256
 
 // In election timeouts.
@@ -87,7 +88,7 @@ func (h *Host) advanceRosters(sharing []proto.NodeID) (alarm time.Duration) {
 	calls := r.dueCalls(h.settings, now, sharing, links)
 	isChanged := r.isChanged
 	if r.isChanged = false; isChanged || len(calls) > 0 {
-		r.dueAt = now + timeout*time.Duration(1+len(r.own)/entriesPerGap)
+		r.dueAt = now + timeout*time.Duration(min(1+len(r.own)/entriesPerGap, rosterInterval))
 	}
 	alarm = max(r.dueAt, now)
 	if alarm == now {

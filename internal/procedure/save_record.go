@@ -19,7 +19,7 @@ type SaveRecord struct {
 // Pace is the budget.Pace of a host.
 type Pace interface {
 	Take(now, electionTimeout time.Duration) time.Duration
-	Spend(began, ended time.Duration)
+	Spend(began, ended, electionTimeout time.Duration)
 }
 
 // Withdraw reports whether it has yet to begin its write, and then never does.
@@ -36,7 +36,7 @@ func (p *SaveRecord) Step(m *StepContext) Action {
 		return p.begin(m)
 	}
 	if p.Pace != nil {
-		p.Pace.Spend(p.beganAt, m.Now)
+		p.Pace.Spend(p.beganAt, m.Now, m.ElectionTimeout)
 	}
 	if m.Result.Err != nil && m.Ended == nil {
 		m.warn("could not record the cluster of the directory", "", proto.ErrorText(m.Result.Err))

@@ -11,11 +11,13 @@ type Pace struct {
 	mu       sync.Mutex // guards what follows
 	next     time.Duration
 	restedAt time.Duration
+	spentAt  time.Duration // when the last write ended
 }
 
 const (
 	turnsPerTimeout, burstTurns = 16, 128
 	restFactor                  = 8 // a write and its rest take this many times as long as the write
+	maxRestTimeouts             = 8 // so a stall of the disk postpones nothing for long
 )
 
 // Join returns the time of a first turn, which may have passed. timeout is the election timeout.
@@ -35,11 +37,12 @@ func (p *Pace) Take(now, timeout time.Duration) time.Duration {
 	return p.draw(p.restedAt, timeout)
 }
 
-// Spend records a write.
-func (p *Pace) Spend(began, ended time.Duration) {
+// Spend records a write. The time that it has shared with an earlier one counts once.
+func (p *Pace) Spend(began, ended, timeout time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.restedAt = max(p.restedAt, began) + restFactor*(ended-began)
+	began, p.spentAt = min(max(began, p.spentAt), ended), ended
+	p.restedAt = min(max(p.restedAt, began)+restFactor*(ended-began), ended+maxRestTimeouts*timeout)
 }
 
 func (p *Pace) draw(earliest, timeout time.Duration) time.Duration {

@@ -77,3 +77,48 @@ func TestRecordsOfNewReplicasLeaveASlowDiskToTheLog(t *testing.T) {
 		require.EqualValues(t, groups, records.Load())
 	})
 }
+
+func TestStallOfTheDiskPostponesNoRecordForLong(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 1, options{configure: func(c *raft.HostConfig) { c.Repair = true }}, func(t *testing.T, f *fleet) {
+		const groups = 16
+		var records atomic.Int64
+		until := time.Now().Add(20 * electionTimeout)
+		f.machines["a"].disk.Inject(func(op vfs.Op) error {
+			if op.Kind == vfs.OpSync && strings.HasSuffix(op.Name, "/cluster") {
+				time.Sleep(time.Until(until))
+				records.Add(1)
+			}
+			return nil
+		})
+		for group := range raft.GroupID(groups) {
+			f.create("a", group+1, "a")
+		}
+		time.Sleep(21 * electionTimeout)
+		f.create("a", groups+1, "a")
+		time.Sleep(20 * electionTimeout)
+		require.EqualValues(t, groups+1, records.Load())
+	})
+}
+
+// a lists b in its Peers, and shares no group with it.
+func TestLargeHostKeepsReportingASecondCluster(t *testing.T) {
+	testenv.FullOnly(t, "needs thousands of groups")
+	t.Parallel()
+	inBubble(t, 2, options{configure: func(c *raft.HostConfig) {
+		if c.MaxGroups, c.SegmentBytes = 8192, 4<<20; c.ID == "a" {
+			c.Peers = peers("a", "b")
+		}
+	}}, func(t *testing.T, f *fleet) {
+		for group := range raft.GroupID(8000) {
+			f.create("a", group+1, "a")
+		}
+		f.create("b", 1, "b")
+		time.Sleep(40 * electionTimeout)
+		for range 50 {
+			time.Sleep(electionTimeout)
+			require.NotEmpty(t, f.node("a", 1).Status().OtherCluster)
+			require.NotEmpty(t, f.node("b", 1).Status().OtherCluster)
+		}
+	})
+}
