@@ -138,3 +138,19 @@ func TestLargeTableIsFoundedInParts(t *testing.T) {
 	m.settle()
 	require.Zero(t, m.moves, "the founders are well chosen")
 }
+
+func TestUnknownGroupIsListedBeforeAnyShard(t *testing.T) {
+	m := newModel(t, 1, 3, 0)
+	require.NoError(t, m.create("t", 150))
+	m.settle()
+	survey := m.survey()
+	for _, report := range survey.Reports {
+		for i := range report.Overview.Groups {
+			report.Overview.Groups[i].Leader = ""
+		}
+		report.Overview.Groups = append(report.Overview.Groups, raft.GroupStatus{Group: 7})
+	}
+	status := m.planner.Step(m.now, survey).Status
+	require.Greater(t, status.WaitCount, len(status.Waits))
+	require.EqualValues(t, 7, status.Waits[0].Group)
+}

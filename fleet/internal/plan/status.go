@@ -49,6 +49,9 @@ func (s *step) describe() {
 		moves[m.Group] = m
 	}
 	var urgent, waits []admin.FleetNote
+	for _, u := range s.unknown { // first, because a backup must find them among the few that are listed
+		urgent = append(urgent, admin.FleetNote{Group: u.group, Reason: fmt.Sprintf("%s has a replica that the catalog does not know, and keeps it", u.host)})
+	}
 	table := 0
 	for _, g := range s.shards {
 		if s.Status.Tables[table].Name != g.place.Table {
@@ -76,9 +79,6 @@ func (s *step) describe() {
 			note.Reason = cmp.Or(g.wait, trouble)
 			waits = append(waits, note)
 		}
-	}
-	for _, u := range s.unknown {
-		urgent = append(urgent, admin.FleetNote{Group: u.group, Reason: fmt.Sprintf("%s has a replica that the catalog does not know, and keeps it", u.host)})
 	}
 	s.Status.Waits = append(urgent, waits...)
 	s.Status.MoveCount, s.Status.WaitCount = len(s.Status.Moves), len(s.Status.Waits)
