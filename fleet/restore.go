@@ -109,7 +109,7 @@ func (f operated) RestoreShard(ctx context.Context, source, table string, shard 
 	case info.Group == nil || *info.Group != t.Shards[shard].From:
 		return fmt.Errorf("%w: shard %d of table %q needs the backup of group %d", ErrInvalid, shard, table, t.Shards[shard].From)
 	default:
-		return send(store.OpSeal, header.Seal(table, last))
+		return send(store.OpSeal, header.Seal(last))
 	}
 }
 
@@ -137,7 +137,7 @@ func (f operated) EndRestore(ctx context.Context, source string, tables int) err
 		err := each(shards, queryWindow, func(shard int) (err error) {
 			var reply store.Reply
 			for _, level := range []raft.ReadLevel{raft.ReadLocal, raft.ReadConfirmed} { // the first wakes no group, and its yes is final
-				c := shardCall{kind: callIsFilled, options: raft.ReadOptions{Level: level}, Command: store.Command{Op: store.OpSeal, Table: t.Name}}
+				c := shardCall{kind: callIsFilled, options: raft.ReadOptions{Level: level}, Command: store.Command{Op: store.OpLoad, Table: t.Name}}
 				if t.Shards[shard].IsActive && err == nil && reply.Code != store.Done {
 					reply, err = f.callShard(ctx, &c, t, shard)
 				}

@@ -17,7 +17,8 @@ const (
 	OpDelivered Op = 2 // removes the events up to Number
 	OpClose     Op = 3 // ends all requests and queries
 	OpLoad      Op = 4 // a restore stores a chunk: ID names the attempt, Number counts its chunks, and Data has records
-	OpSeal      Op = 5 // a restore ends: ID and Number as for the next chunk, and Data is from Header.Seal
+	opBareSeal  Op = 5 // an OpSeal whose Data is only the header; logs may have it
+	OpSeal      Op = 6 // a restore ends: ID and Number as for the next chunk, and Data is from Header.Seal
 )
 
 // Flags are facts about a command. Those of the proposer's host are in the log, so that all replicas go by the same.

@@ -219,7 +219,7 @@ func loadsOf(t *testing.T, attempt uint64, snapshot []byte) (commands []Command)
 		return nil
 	}
 	h, last, err := ReadSnapshot(t.Context(), bytes.NewReader(snapshot), func(chunk []byte) error { return add(OpLoad, chunk) })
-	require.NoError(t, errors.Join(err, add(OpSeal, h.Seal(h.Table, last))))
+	require.NoError(t, errors.Join(err, add(OpSeal, h.Seal(last))))
 	return commands
 }
 

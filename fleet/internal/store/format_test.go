@@ -20,7 +20,7 @@ func fromHex(t *testing.T, text string) []byte {
 }
 
 func TestNumbersOfTheFormat(t *testing.T) {
-	require.Equal(t, []Op{1, 2, 3, 4, 5}, []Op{OpExecute, OpDelivered, OpClose, OpLoad, OpSeal})
+	require.Equal(t, []Op{1, 2, 3, 4, 5, 6}, []Op{OpExecute, OpDelivered, OpClose, OpLoad, opBareSeal, OpSeal})
 	require.Equal(t, []Flags{1, 2, 4, 8}, []Flags{IsDrawn, IsRedrawn, MayEmit, LacksSpace})
 	for i, code := range []Code{Done, Refused, TooLarge, Reused, Forgotten, TooEarly, Overloaded, NoSpace, Closed, NotLeader, Unavailable, Uncertain} {
 		require.EqualValues(t, i+1, code)
@@ -72,6 +72,7 @@ func TestFormatOfAHeader(t *testing.T) {
 	}
 	want := fromHex(t, text+"74")
 	require.Equal(t, want, h.encode())
+	require.Equal(t, fromHex(t, "c001"+text+"74 0102"), h.Seal([]byte{1, 2}))
 	decoded, err := decodeHeader(want)
 	require.NoError(t, err)
 	require.Equal(t, h, decoded)

@@ -1,15 +1,10 @@
 package store
 
-import "strings"
-
 // A restore of a fleet fills new shards through their logs, so each has its replicas from the start, and no host needs
 // room for more than its share. Each command may arrive twice, or late.
 
-// Seal returns the Data of an OpSeal: the header of a snapshot, and its last chunk behind a zero byte, which no name of a table has.
-func (h Header) Seal(table string, last []byte) []byte {
-	h.Table = table
-	return append(append(h.encode(), 0), last...)
-}
+// Seal returns the Data of an OpSeal: the header of a snapshot, and its last chunk.
+func (h *Header) Seal(last []byte) []byte { return append(appendField(nil, h.encode()), last...) }
 
 func (a *applier) load(c *Command) (Reply, error) {
 	switch {
@@ -31,16 +26,20 @@ func (a *applier) load(c *Command) (Reply, error) {
 		a.Chunks++
 		return Reply{Code: Done}, setRecords(a.batch, a.group, c.Data)
 	}
-	h, err := decodeHeader(c.Data)
+	header, last := c.Data, fields{}
+	if c.Op == OpSeal {
+		last.rest = c.Data
+		header = last.bytes()
+	}
+	h, err := decodeHeader(header)
 	if err != nil {
 		return Reply{}, err
 	}
-	table, last, _ := strings.Cut(h.Table, "\x00")
-	h.Table, h.Applied, h.IsInUse, h.IsClosed = strings.Clone(table), a.Applied, true, false
-	a.Header = h
-	if err := setRecords(a.batch, a.group, []byte(last)); err != nil {
+	if err := setRecords(a.batch, a.group, last.rest); err != nil {
 		return Reply{}, err
 	}
+	h.Applied, h.IsInUse, h.IsClosed = a.Applied, true, false
+	a.Header = h
 	a.beginHistory(c)
 	return Reply{Code: Done}, nil
 }

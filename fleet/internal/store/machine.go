@@ -105,7 +105,7 @@ func (a *applier) apply(command raft.Command) (Reply, error) {
 		err = a.removeEvents(c.Number)
 	case OpClose:
 		a.IsClosed = true
-	case OpLoad, OpSeal:
+	case OpLoad, opBareSeal, OpSeal:
 		return a.load(&c)
 	}
 	return Reply{Code: Done}, err

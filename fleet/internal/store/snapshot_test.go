@@ -155,8 +155,7 @@ func TestSmallShardIsFilledByOneCommand(t *testing.T) {
 	requireExactCounts(t, m)
 }
 
-// A log may have a seal that ends with the name of its table.
-func TestSealNeedsNoRecords(t *testing.T) {
+func TestBareSealInALogStillApplies(t *testing.T) {
 	t.Parallel()
 	s := newStore(t)
 	source, m := s.shard(1), s.shard(2)
@@ -164,7 +163,7 @@ func TestSealNeedsNoRecords(t *testing.T) {
 	h, chunk, err := ReadSnapshot(t.Context(), bytes.NewReader(source.snapshot()), nil)
 	require.NoError(t, err)
 	require.Equal(t, Done, m.apply(Command{Op: OpLoad, ID: ID{Low: 1}, Data: chunk}).Code)
-	require.Equal(t, Done, m.apply(Command{Op: OpSeal, ID: ID{Low: 1}, Number: 1, Data: h.encode()}).Code)
+	require.Equal(t, Done, m.apply(Command{Op: opBareSeal, ID: ID{Low: 1}, Number: 1, Data: h.encode()}).Code)
 	require.Equal(t, source.query("scan"), m.query("scan"))
 	require.Equal(t, h.Table, m.Header().Table)
 	requireExactCounts(t, m)
