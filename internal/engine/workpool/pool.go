@@ -8,6 +8,7 @@ package workpool
 import (
 	"runtime"
 	"sync"
+	"time"
 )
 
 // maxIdle is how many workers wait for work. Others end.
@@ -17,8 +18,8 @@ const maxIdle = 32
 // under a long backlog, and bring in another. The goroutines of connections would wait for them all, and peers would miss the host.
 const maxShift = 64
 
-// laterWeight is how much of a shift a task takes that can wait. Thousands of them must not delay the connections either.
-const laterWeight = 16
+// maxShiftTime ends a shift sooner, because a task may take ten times as long when its data is not in the processor's cache.
+const maxShiftTime = 2 * time.Millisecond
 
 // Pool is a queue of tasks, and the workers that run them. The zero value is ready to use.
 type Pool struct {
@@ -145,13 +146,11 @@ func (p *Pool) addWorker() chan bool {
 
 // drain runs tasks until none is queued, or its shift is over. It then makes its worker idle, or ends it.
 func (p *Pool) drain(calls chan bool) {
+	began := time.Now()
 	p.mu.Lock()
 	p.isComing = false
-	for runs := 0; runs < maxShift && p.first != nil; runs++ {
+	for runs := 0; p.first != nil && runs < maxShift && (runs == 0 || time.Since(began) < maxShiftTime); runs++ {
 		t := p.first
-		if t.isLater {
-			runs += laterWeight - 1
-		}
 		p.first, t.next, t.isDue, t.isLater = t.next, nil, false, false
 		p.passed++
 		p.unlock(true)

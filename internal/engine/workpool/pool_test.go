@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -66,6 +67,31 @@ func TestBacklogLetsOtherGoroutinesRun(t *testing.T) {
 		require.EqualValues(t, runs, done.Load())
 		require.Less(t, doneBefore.Load(), int64(runs))
 	})
+}
+
+func TestSlowTasksEndAShiftEarly(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	var p Pool
+	defer p.Close()
+	var done atomic.Int64
+	doneBefore := make(chan int64, 1)
+	var task *Task
+	task = p.add(func() {
+		if done.Load() == 0 {
+			go func() { doneBefore <- done.Load() }()
+		}
+		for began := time.Now(); time.Since(began) < maxShiftTime; {
+		}
+		if done.Add(1) < 4 {
+			task.Wake(InTurn)
+		}
+	})
+	task.Wake(InTurn)
+	before := <-doneBefore
+	for done.Load() < 4 {
+		runtime.Gosched()
+	}
+	require.Less(t, before, int64(4))
 }
 
 func TestNoWakeIsLost(t *testing.T) {
