@@ -140,7 +140,7 @@ func (l *Leadership) AddSleeperNeed(f *Facts, n *part.Need) {
 		case r.fact(l, f) == "" || r.accepts != nil && !slices.ContainsFunc(f.Followers, isConsidered):
 		case f.Now < l.nextAttempt(f.Turn, r):
 			n.WakeAt(l.nextAttempt(f.Turn, r))
-		case slices.ContainsFunc(f.Followers, isAsleep): // a late pulse may have made it seem silent
+		case !l.slot.isWanted && slices.ContainsFunc(f.Followers, isAsleep): // a late pulse may have made it seem silent
 			n.WakeAt(f.Now + f.ElectionTimeout())
 		}
 	}
