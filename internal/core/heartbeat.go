@@ -1,6 +1,7 @@
 package core
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -145,6 +146,9 @@ func (c *Core) handleHeartbeatResponse(now time.Duration, e *ResponseReceived) {
 	if response == nil {
 		if p := c.Peer(e.From); p != nil && e.Term == c.currentTerm {
 			p.lastError = proto.ErrorText(e.Err)
+			if p.removed && c.configuration.Index <= c.commitIndex && errors.Is(e.Err, proto.ErrOtherDisk) {
+				p.knowsRemoval = true // its data is gone, so nobody is left to tell
+			}
 		}
 		return
 	}

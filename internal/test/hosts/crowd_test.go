@@ -122,3 +122,17 @@ func TestLargeHostKeepsReportingASecondCluster(t *testing.T) {
 		}
 	})
 }
+
+// Each new leader tells the member that was removed last, however long ago that was.
+func TestGroupSleepsSoonAlthoughItsFormerMemberIsDeleted(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		f.found(1)
+		require.NoError(t, f.makeLeader(1, "a").RemoveMember(f.context(), "c"))
+		time.Sleep(12 * electionTimeout)
+		require.NoError(t, f.host("c").Delete(f.context(), 1))
+		f.makeLeader(1, "b")
+		time.Sleep(2 * electionTimeout)
+		require.True(t, f.node("b", 1).Status().Asleep)
+	})
+}
