@@ -7,7 +7,7 @@ replace github.com/raft/raft => ..
 require (
 	github.com/cespare/xxhash/v2 v2.3.0
 	github.com/cockroachdb/pebble/v2 v2.1.7
-	github.com/raft/raft v0.0.0-20270110125056-4e22de4ebd97
+	github.com/raft/raft v0.0.0-20270110134148-73f836efcc5b
 	github.com/stretchr/testify v1.12.1
 	github.com/vmihailenco/msgpack/v5 v5.4.1
 	go.uber.org/zap v1.28.0

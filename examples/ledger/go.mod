@@ -9,7 +9,7 @@ replace (
 
 require (
 	github.com/anishathalye/porcupine v1.3.1
-	github.com/raft/raft v0.0.0-20270110125056-4e22de4ebd97
+	github.com/raft/raft v0.0.0-20270110134148-73f836efcc5b
 	github.com/raft/raft/fleet v0.0.0
 	github.com/stretchr/testify v1.12.1
 )
