@@ -74,7 +74,7 @@ func (h *Host) countLog(key uint64) {
 const SpaceTimeouts = 8
 
 // WatchSpace has the sleepers whose logs are to be compacted measure their disk space, or all sleepers if the free space has
-// changed by an eighth. It may block, and one call is under way at a time.
+// changed by an eighth. A replica without a leader counts as a sleeper. It may block, and one call is under way at a time.
 func (h *Host) WatchSpace() {
 	room := h.gauge.Read(false)
 	h.watchedSpace.Store(&room)
